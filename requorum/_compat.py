@@ -172,7 +172,7 @@ MODULES: dict[str, dict[str, str]] = {
         "told_apart": "requorum.engine.joins.stale_members.compare_stale_member",
         "with_data_again": "requorum.engine.joins.stale_members.check_no_data_returned",
     },
-    "runtimes": {"wants_every_member": "requorum.diagnosis.preflight.runtime.probe_needs_all_members"},
+    "runtimes": {"wants_every_member": "requorum.runtimes.static_pod.probe.probe_needs_all_members"},
     "space": {
         "LEFT": "requorum._compat._NOSPACE_CLEARED",
         "NOSPACE": "requorum.diagnosis.preflight.capacity.NOSPACE",
@@ -580,6 +580,6 @@ _REMOVED_ATTRIBUTES: tuple[tuple[str, str, object], ...] = (
     (
         "requorum.facts.host.HostFacts",
         "by_oc",
-        property(lambda facts: facts.unit.pod is not None and "master" in facts.clients),
+        property(lambda facts: facts.advisor.is_run_by_kubelet and "master" in facts.clients),
     ),
 )

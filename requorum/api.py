@@ -47,7 +47,7 @@ from requorum.diagnosis.preflight.hosts import (
     host_binary_note,
     unknown_version_notes,
 )
-from requorum.diagnosis.preflight.runtime import initial_cluster_tasks, probe_needs_all_members
+from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.diagnosis.restore.preflight import check_restorable
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
@@ -127,6 +127,7 @@ from requorum.plugin.steps.step import needs_lost_quorum, note_each, skip
 from requorum.plugin.steps.waiting import wait_until_writable
 from requorum.problems import Problem
 from requorum.runtimes.static_pod import probe as liveness_probe
+from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 __all__ = [
     "ABORT",

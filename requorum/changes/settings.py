@@ -6,8 +6,7 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change, quote
 from requorum.changes.files import EditFile, WriteFile
-from requorum.etcd.config.manifest import ManifestSource
-from requorum.facts import config_files, manifest
+from requorum.facts import config_files
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
 from requorum.parsing.file_secrets import redact_file
@@ -41,16 +40,7 @@ umask 022  # for a new drop-in directory
         if not isinstance(facts, HostFacts):
             return facts
         facts = replace(facts, conf=facts.conf.source.parse({**facts.conf.texts, self.path: self.content}))
-        return with_manifest(facts, self.content)
-
-
-def with_manifest(facts: HostFacts, text: str) -> HostFacts:
-    """Return the facts with this text as the pod's manifest, if that is where the settings are."""
-    pod = facts.unit.pod
-    if pod is None or not isinstance(facts.conf.source, ManifestSource):
-        return facts
-    parsed = manifest.parse(text, facts.conf.path)
-    return replace(facts, unit=replace(facts.unit, pod=replace(pod, manifest=parsed), exec_start=parsed.command))
+        return facts.advisor.after_edit(facts, self.content)
 
 
 @dataclass(frozen=True)

@@ -19,14 +19,6 @@ _EXITED = "[Mm]ain process exited, code="
 
 WATCH_LOG = rf"""{LOG}{IS_RUNNING}
 log_since=$(date +%s) log_read=$SECONDS failures=
-timed_log() {{  # prints the last $1 lines, each after its time
-  find_runtime
-  case $kind-$profile in
-    static-pod-kubeadm) pod_log "$1";;
-    static-pod-*) timeout -k 1 5 master-logs etcd etcd --timestamps --tail "$1" 2>&1;;
-    *) timeout -k 1 5 journalctl -u "$unit" -n "$1" --no-pager --all -o short-iso;;
-  esac
-}}
 logged() {{  # prints the lines of this start that match $1, so that an earlier failure is not blamed
   local at text
   timed_log 2000 2>/dev/null | grep -aE "$1" | tail -n 12 | while read -r at text; do

@@ -13,7 +13,6 @@ from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker, is_learner
-from requorum.facts.pod_profile import KUBEADM
 from requorum.inventory import Inventory
 
 
@@ -35,12 +34,7 @@ def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool
 def uses_kubernetes(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
     """Return whether the inventory lists masters, kubeadm runs a member, or recent writes include Kubernetes objects."""
     has_objects = any(f.on_disk is not None and f.on_disk.is_kubernetes for f in reached)
-    return bool(inventory.masters) or has_objects or any(map(is_kubeadm, reached))
-
-
-def is_kubeadm(facts: HostFacts) -> bool:
-    """Return whether a host runs etcd as kubeadm's static pod."""
-    return facts.unit.runtime.kind == "static-pod" and facts.unit.runtime.profile == KUBEADM
+    return bool(inventory.masters) or has_objects or any(f.advisor.implies_control_plane for f in reached)
 
 
 def can_bump_in_database(facts: HostFacts) -> bool:

@@ -88,7 +88,7 @@ def check_no_leftovers(facts: HostFacts) -> list[Problem]:
     if facts.forced:
         summaries.append("The running etcd was started with --force-new-cluster.")
     if unit.forced:
-        summaries.append(f"A recovery has left --force-new-cluster set in {unit.advisor.force_path(facts)}.")
+        summaries.append(f"A recovery has left --force-new-cluster set in {facts.advisor.force_path(facts)}.")
     summaries += [f"{path} sets --force-new-cluster for the next start." for path in unit.forces]
     if facts.marker:
         summaries.append(
@@ -121,7 +121,7 @@ def check_no_pending_restarts(facts: AnyFacts) -> list[Problem]:
 
 def check_starts_at_boot(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd does not start at boot. If that is unknown, `boot_state_note` says so."""
-    return facts.unit.advisor.boot_problems(facts)
+    return facts.advisor.boot_problems(facts)
 
 
 def enable_at_boot_advice(facts: HostFacts) -> str:

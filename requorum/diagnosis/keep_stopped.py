@@ -17,12 +17,12 @@ def stays_stopped(facts: HostFacts) -> bool:
         return False
     if unit.fence_active or unit.masked or unit.load == "not-found":
         return True
-    return unit.advisor.is_disabled(facts)
+    return facts.advisor.is_disabled(facts)
 
 
 def keep_stopped_command(facts: HostFacts) -> str:
     """Return the shell command that stops etcd on a host and keeps it from starting at boot."""
-    return facts.unit.advisor.keep_stopped_command(facts)
+    return facts.advisor.keep_stopped_command(facts)
 
 
 def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:

@@ -262,7 +262,7 @@ def _check_empty_hosts_stopped(reached: Sequence[HostFacts]) -> list[Problem]:
             facts.name,
             "The host has no data, and its etcd is able to start. It would bootstrap a new cluster while etcd on "
             f"{', '.join(survivors)} restarts to get its liveness probe back.",
-            f"Keep etcd stopped on {facts.name}, then abort again:\n  {facts.unit.advisor.keep_stopped_command(facts)}",
+            f"Keep etcd stopped on {facts.name}, then abort again:\n  {facts.advisor.keep_stopped_command(facts)}",
         )
         for facts in empty
         if survivors and facts.name not in survivors and not stays_stopped(facts)
@@ -430,7 +430,7 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
             )
         ]
     stays_disabled = (facts.unit.fenced or facts.moved_aside) and not (baseline.fenced or baseline.starts)
-    if stays_disabled and (obstacles := facts.unit.advisor.abort_obstacles(facts)):
+    if stays_disabled and (obstacles := facts.advisor.abort_obstacles(facts)):
         return obstacles
     if facts.unit.masked and baseline.starts and not facts.processes:
         remedy = f"Unmask it on {facts.name}, then abort again:\n  systemctl unmask {facts.unit.runtime.short}"

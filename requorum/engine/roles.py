@@ -9,7 +9,6 @@ from enum import Enum
 from requorum.diagnosis.preflight.capacity import has_large_database
 from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.diagnosis.preflight.hosts import manual_force_flags
-from requorum.diagnosis.preflight.runtime import is_killed_without_quorum, is_kubeadm_pod, probe_needs_all_members
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -19,6 +18,7 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 CONTROL_NODE = "bastion"
 """The host name of the machine that runs Requorum, as stored in step ids and journals."""
@@ -166,8 +166,8 @@ class Roles:
         diagnosis, reached = self.diagnosis, self.reached
         survivor, affected = {diagnosis.survivor}, self._affected()
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.joiners}
-        pods = {name for name, facts in reached.items() if facts.unit.pod} & affected
-        kubeadm = {name for name, facts in reached.items() if is_kubeadm_pod(facts)}
+        pods = {name for name, facts in reached.items() if facts.advisor.is_run_by_kubelet} & affected
+        kubeadm = {name for name, facts in reached.items() if facts.advisor.restarts_on_edit}
         ordered = {order.host for order in self.orders}
         restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
         marked = set(self.rollback_plan.hosts)
@@ -260,7 +260,7 @@ class Roles:
 
     def _failing_survivor(self) -> set[str]:
         pod = self._pod_without_quorum()
-        return {pod.name} if pod and is_killed_without_quorum(pod) else set()
+        return {pod.name} if pod and pod.advisor.is_killed_without_quorum(pod) else set()
 
     def _emptied(self) -> set[str]:
         """Return the hosts that would bootstrap a new cluster while the survivor's pod is down.
@@ -272,7 +272,7 @@ class Roles:
 
     def _pod_without_quorum(self) -> HostFacts | None:
         survivor = self.reached.get(self.diagnosis.survivor) if self._is_quorum_lost else None
-        return survivor if survivor and survivor.unit.pod else None
+        return survivor if survivor and survivor.advisor.is_run_by_kubelet else None
 
     def _unverified_survivor(self) -> set[str]:
         survivor = self.diagnosis.survivor

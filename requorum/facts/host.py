@@ -13,6 +13,7 @@ from requorum.etcd.versions import capabilities
 from requorum.facts import api as members
 from requorum.facts import ca, certificate_requests, certificates, machine, marker, preamble, process, service, v2_api
 from requorum.facts.addresses import Move
+from requorum.facts.advisor import RuntimeAdvisor
 from requorum.facts.api import Api, Member
 from requorum.facts.ca import NO_CA, Ca
 from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
@@ -21,7 +22,6 @@ from requorum.facts.clients import ClientState
 from requorum.facts.machine import Machine
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.nearby_data import NearbyData
-from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
 from requorum.facts.v2_api import NOT_QUERIED, V2
@@ -107,6 +107,11 @@ class HostFacts:
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
 
     @property
+    def advisor(self) -> RuntimeAdvisor[HostFacts]:
+        """The runtime of this host, which answers every question that depends on how etcd is run."""
+        return self.unit.advisor
+
+    @property
     def restore(self) -> Restore | None:
         """The unfinished restore that this host takes part in."""
         return self.marker.restore if self.marker else None
@@ -142,7 +147,7 @@ class HostFacts:
     @property
     def version_unknown(self) -> bool:
         """The etcd version is unknown: etcd runs from an image, and neither a container nor its log is left."""
-        return self.unit.runtime.uses_image and not self.machine.etcd_version
+        return bool(self.advisor.unknown_version_reason) and not self.machine.etcd_version
 
     @property
     def version_unconfirmed(self) -> bool:
@@ -152,7 +157,7 @@ class HostFacts:
     @property
     def image(self) -> str:
         """The image that etcd runs from; empty for a systemd service."""
-        return self.unit.pod.manifest.image if self.unit.pod else self.unit.runtime.image
+        return self.unit.image
 
     @property
     def enables_v2(self) -> bool:
@@ -185,7 +190,7 @@ class HostFacts:
         next reboot.
         """
         baseline = self.marker.found if self.marker else None
-        if baseline is None or (self.unit.pod is not None and baseline.etcd != "active"):
+        if baseline is None or (self.advisor.stop_is_fence and baseline.etcd != "active"):
             return False
         return baseline.enabled == "disabled" and self.unit.file_state == "enabled" and not self.started_since
 
@@ -214,9 +219,9 @@ class HostFacts:
     def manually_forced(self) -> tuple[Process, ...]:
         """The running processes that someone other than Requorum has forced.
 
-        Requorum forces only a host that has its marker, and uses the flag only in kubeadm's manifest.
+        Requorum forces only a host that has its marker, and most runtimes do so without the flag.
         """
-        uses_flag = self.unit.pod is not None and self.unit.runtime.profile == KUBEADM
+        uses_flag = self.advisor.forces_by_flag
         return tuple(
             p for p in self.processes if p.forced and (not self.marker or (p.forced_by_flag and not uses_flag))
         )

@@ -55,4 +55,3 @@ KUBEADM = PodProfile(
     "/etc/kubernetes",
     ("kubelet.service",),
 )
-PROFILES = (OPENSHIFT, KUBEADM)

@@ -18,16 +18,9 @@ Kind = Literal["service", "container", "static-pod"]
 
 SERVICE = "etcd.service"
 CONTAINER = "etcd_container.service"
-NODE_UNITS = ("atomic-openshift-node.service", "origin-node.service")
-
-PODS = "/etc/origin/node/pods"
-"""The manifest directory. The node service runs every file in it whose name does not start with a dot."""
-MANIFEST = f"{PODS}/etcd.yaml"
-PARKED = "/etc/origin/node/pods-stopped-requorum/etcd.yaml"
-"""Where Requorum moves the manifest to stop etcd: outside `PODS`, but on the same file system."""
-ASIDE = "/etc/origin/node/pods-stopped/etcd.yaml"
-"""Where OpenShift's documentation tells an operator to move the manifest."""
-ASIDE_DIRECTORY = ASIDE.rpartition("/")[0]
+NODE_UNITS = OPENSHIFT.node_units
+PODS, ASIDE_DIRECTORY = OPENSHIFT.directory, OPENSHIFT.aside_directory
+MANIFEST, PARKED, ASIDE = OPENSHIFT.places
 MASTER_CONFIG = "/etc/origin/master/master-config.yaml"
 """A host with this file and the manifest directory is an OpenShift master that runs etcd as a static pod."""
 TOOLS = "/var/lib/requorum/tools"
@@ -205,6 +198,14 @@ pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
       timeout -k 1 5 crictl logs --timestamps --tail "$1" "$id" 2>&1
   fi
 }}
+timed_log() {{  # prints the last $1 lines, each after its time
+  find_runtime
+  case $kind-$profile in
+    static-pod-kubeadm) pod_log "$1";;
+    static-pod-*) timeout -k 1 5 master-logs etcd etcd --timestamps --tail "$1" 2>&1;;
+    *) timeout -k 1 5 journalctl -u "$unit" -n "$1" --no-pager --all -o short-iso;;
+  esac
+}}
 etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
   find_runtime
   case $kind-$profile in
@@ -215,12 +216,12 @@ etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or r
 }}
 """
 )
-"""Shell: `etcd_log LINES` prints the end of etcd's service log."""
+"""Shell: `etcd_log LINES` prints the end of etcd's service log, and `timed_log LINES` adds each line's time."""
 
 
 @dataclass(frozen=True, slots=True)
 class RuntimeFacts:
-    """What runs etcd on a host."""
+    """What runs etcd on a host. Only detection, the runtimes and released steps read `kind`, `profile` and `uses_image`."""
 
     kind: Kind = "service"
     unit: str = SERVICE
@@ -250,15 +251,6 @@ class RuntimeFacts:
     def uses_image(self) -> bool:
         """Whether etcd's binaries come from a container image."""
         return self.kind != "service"
-
-    @property
-    def why(self) -> str:
-        """The evidence for `kind`, as a clause."""
-        if self.kind == "static-pod":
-            return f"its manifest is {self.manifest}"
-        if self.kind == "container":
-            return f"{self.unit} runs a container"
-        return f"{self.unit} runs it, and there is neither {MANIFEST} nor {CONTAINER}"
 
     @property
     def over_fence(self) -> bool:

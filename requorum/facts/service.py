@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
@@ -22,7 +23,6 @@ from requorum.facts.runtime import (
     MASTER_CONFIG,
     PODS,
     SERVICE,
-    Kind,
     RuntimeFacts,
     docker_run,
 )
@@ -181,8 +181,8 @@ class Unit:
     exec_start: str = field(repr=False)
     environment_files: tuple[str, ...]
     user: str
-    advisor: RuntimeAdvisor
-    """The runtime that was detected, which answers the diagnosis's runtime-specific questions."""
+    advisor: RuntimeAdvisor[Any]
+    """The runtime that was detected. Ask it through `HostFacts.advisor`."""
     forces: tuple[str, ...] = ()
     """The files, or `MANAGER`, that force a new cluster at every start. For Requorum's own, see `forced`."""
     config_file: tuple[str, ...] = ()
@@ -225,9 +225,14 @@ class Unit:
         return self.force_file or self.runtime.force in self.drop_ins or self.runtime.guard in self.drop_ins
 
     @property
+    def image(self) -> str:
+        """The image that etcd runs from; empty for a systemd service."""
+        return self.pod.manifest.image if self.pod else self.runtime.image
+
+    @property
     def probed(self) -> bool:
-        """Whether this is a static pod with a liveness probe that a recovery removes. kubeadm's probes stay."""
-        return self.pod is not None and self.pod.manifest.probed and self.runtime.profile != KUBEADM
+        """Whether this is a static pod with a liveness probe that a recovery removes."""
+        return self.pod is not None and self.pod.manifest.probed and self.advisor.removes_probe
 
     @property
     def probe_removed(self) -> bool:
@@ -265,7 +270,7 @@ class Unit:
         return self
 
 
-def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor]) -> Unit:
+def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]]) -> Unit:
     """Parse the output of `COMMAND` and attach the advisor for its runtime. Raises ValueError if a property is missing."""
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     runtime = _runtime(output)
@@ -285,7 +290,7 @@ def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor]) -> Unit:
             exec_start=exec_start,
             environment_files=tuple(line.rpartition(" (")[0] or line for line in _environment_files(output)),
             user=values.get("User", ""),
-            advisor=advisors[runtime.kind],
+            advisor=advisor_for(runtime),
             forces=_values_of(output, "Forces"),
             config_file=_values_of(output, "ConfigFile"),
             overrides=_values_of(output, "Overrides"),

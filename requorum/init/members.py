@@ -10,7 +10,6 @@ from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
-from requorum.facts.pod_profile import KUBEADM
 from requorum.init.draft import DraftHost
 from requorum.init.errors import MemberListError
 from requorum.inventory import Backup
@@ -108,7 +107,7 @@ def find_members(facts: HostFacts) -> Membership:
     if former := [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in peers)]:
         names = ", ".join(f"{one.name} ({', '.join(one.peer_hosts)})" for one in former)
         notes.append(f"{setting} also lists hosts that have no member: {names}. Add those that should join again.")
-    if facts.unit.pod and facts.unit.runtime.profile == KUBEADM:
+    if facts.advisor.implies_control_plane:
         if len(peers) == 1:
             notes.append(
                 f"{facts.name} lists only itself. kubeadm's first node does that after it has lost its data. If the cluster "

@@ -6,7 +6,6 @@ from requorum.changes import Change
 from requorum.changes.bump import StageBump
 from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
-from requorum.diagnosis.preflight.requirements import owner_of
 from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
@@ -36,7 +35,7 @@ def _stage_edit(facts: HostFacts, recovery: str, bump: DatabaseBump) -> list[Cha
             name=facts.conf.name,
             client_urls=facts.conf.client_urls,
             version=facts.machine.etcd_version,
-            user=owner_of(facts),
+            user=facts.advisor.owner(facts),
             loading=seconds_to_load(facts),
         )
     ]
@@ -54,7 +53,7 @@ def _stage_restore(facts: HostFacts, recovery: str, bump: Restore) -> list[Chang
             initial_cluster=bump.initial_cluster,
             token=bump.token,
             version=facts.machine.etcd_version,
-            user=owner_of(facts),
+            user=facts.advisor.owner(facts),
             size=database_bytes(facts),
             bump=bump.bump,
             skip_hash_check=True,

@@ -23,7 +23,6 @@ from requorum.changes.data_dir import GiveDirectory
 from requorum.changes.service import Start
 from requorum.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
 from requorum.diagnosis.preflight.requirements import denied_directories, new_owner_of
-from requorum.diagnosis.preflight.runtime import is_kubeadm_pod
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
@@ -43,7 +42,7 @@ def stop(facts: HostFacts) -> list[Change]:
 
 def stop_failing_pod(facts: HostFacts) -> list[Change]:
     """Stop kubeadm's pod unless it serves, so that its settings can be edited and its next start has no back-off."""
-    return stop(facts) if is_kubeadm_pod(facts) and not facts.api.is_healthy else []
+    return stop(facts) if facts.advisor.restarts_on_edit and not facts.api.is_healthy else []
 
 
 def start_without_quorum(facts: HostFacts) -> list[Change]:

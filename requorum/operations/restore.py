@@ -14,7 +14,6 @@ from requorum.changes.restore import (
     StageRestore,
 )
 from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
-from requorum.diagnosis.preflight.requirements import owner_of
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
@@ -28,7 +27,7 @@ def stage(
     facts: HostFacts, recovery: str, restore: Restore, snapshot: Snapshot, backups: PurePosixPath
 ) -> list[Change]:
     """Restore the host's copy of the snapshot next to its data. A missing data directory is created."""
-    member, user = restore.member_on(facts.name), owner_of(facts)
+    member, user = restore.member_on(facts.name), facts.advisor.owner(facts)
     create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, facts.conf.data_dir, user or "root")]
     change = StageRestore(
         facts.name,

@@ -6,26 +6,26 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from requorum.changes import Change
+from requorum.changes.snapshot import snapshot_cleanup
 from requorum.etcd.config.env_file import FORCE_LINES, UNFORCE, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
-from requorum.facts.advisor import ManualStep, RuntimeAdvisor
+from requorum.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import MANIFEST
 from requorum.problems import Problem
+from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 
 FENCED = "A recovery has fenced etcd."
 FORCE_LEFT = "A recovery left --force-new-cluster enabled."
 
 
-class Runtime(RuntimeAdvisor, Protocol):
+class Runtime(RuntimeAdvisor[HostFacts], Protocol):
     """One way of running etcd.
 
     The methods here return the changes for an action. The problems and advice are in `RuntimeAdvisor`. An
-    implementation is a stateless value, because it becomes part of the facts.
+    implementation is a stateless value, because it becomes part of the facts. The defaults suit an etcd that runs from
+    an image. mypy reports a method without a default that an implementation lacks.
     """
-
-    def parse_config(self, text: str) -> EtcdConfig:
-        """Return the settings in the configuration file, as this runtime reads them. Raises ConfigError."""
 
     def stop(self, facts: HostFacts) -> list[Change]:
         """Stop etcd cleanly and wait until no etcd process is left."""
@@ -53,6 +53,42 @@ class Runtime(RuntimeAdvisor, Protocol):
 
     def unfence_only(self, facts: HostFacts) -> list[Change]:
         """Remove the fence from a host whose etcd is to remain stopped."""
+        return self.unfence(facts)
+
+    def extract_tools(self, facts: HostFacts) -> Change | None:
+        """Make etcd's programs available on the host while etcd is stopped; None if they always are."""
+        return ExtractTools(facts.name, facts.image)
+
+    def remove_tools(self, facts: HostFacts) -> list[Change]:
+        """Undo `extract_tools`, and remove what an interrupted snapshot has left in the data directory."""
+        return [RemoveTools(facts.name), *snapshot_cleanup(facts)]
+
+    def save_log(self, facts: HostFacts, directory: str) -> list[Change]:
+        """Save the service log in a new directory, if a restart of etcd would delete it."""
+        return []
+
+    def program_advice(self, facts: HostFacts) -> ProgramAdvice:
+        """Return advice about the image. Installing a package would not help."""
+        own_etcdctl = "The host's etcdctl takes precedence over the image's."
+        return ProgramAdvice(
+            etcd_remedy=f"Make sure that Docker can run the image {facts.image}.",
+            etcdctl_remedy=f"{own_etcdctl} Fix it or remove it.",
+            v2_etcdctl_remedy=f"{own_etcdctl} Remove it.",
+            absence=f"is neither in the image {facts.image} nor on the host",
+        )
+
+    def owner(self, facts: HostFacts) -> str:
+        """Return the container's user, but only if the data directory belongs to root, as that of a new disk does.
+
+        The container's user ID may be mapped to another on the host.
+        """
+        disk = facts.machine.provisions.disk("data")
+        return self.container_user(facts)[0] if disk is not None and disk.owner == 0 else ""
+
+
+def numeric_user(user: str, group: str, *added: str) -> tuple[str, set[str]]:
+    """Return the result of `container_user` for a container's settings. The default group has the user's ID."""
+    return user if user.isdecimal() and user != "0" else "", {group or user, *added}
 
 
 def format_steps(steps: Sequence[ManualStep]) -> str:

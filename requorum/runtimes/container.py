@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 from requorum.changes import Change, ReloadUnits, RemoveFile, SetForce, StartEtcd, WriteFile
 from requorum.etcd.config import env_file
-from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import docker_options
+from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem
 from requorum.runtimes import transient_force
@@ -24,6 +24,7 @@ from requorum.runtimes.base import (
     check_no_conflicts,
     check_unit_loaded,
     config_not_read,
+    numeric_user,
     unforce_steps,
 )
 from requorum.runtimes.docker_daemon import DisableRestarts
@@ -39,6 +40,9 @@ _GUARD = "# Requorum forces a new cluster by etcd.conf, and takes this away with
 @dataclass(frozen=True)
 class Container(UnitRuntime):
     """The `Runtime` for an etcd that a unit runs with Docker or Podman."""
+
+    name = "container"
+    env_dialect = Dialect.DOCKER
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         """Start the unit and poll etcd until it serves, because systemd only sees the Docker client."""
@@ -77,8 +81,14 @@ class Container(UnitRuntime):
             RemoveFile(facts.name, ARMED),
         ]
 
-    def parse_config(self, text: str) -> EtcdConfig:
-        return env_file.parse(text, by_systemd=False)
+    def evidence(self, facts: HostFacts) -> str:
+        return f"{facts.unit.runtime.unit} runs a container"
+
+    def container_user(self, facts: HostFacts) -> tuple[str, set[str]]:
+        """Read Docker's options. The unit's own user runs the Docker client, not etcd."""
+        options = [(name, value.strip("\"'")) for name, value in docker_options(facts.unit.exec_start)[0]]
+        user, _, group = (dict(options).get("--user") or dict(options).get("-u", "")).partition(":")
+        return numeric_user(user, group, *(value for name, value in options if name == "--group-add"))
 
     def force_files(self, facts: HostFacts) -> list[str]:
         guard = [path for path in facts.unit.drop_ins if path == facts.unit.runtime.guard]

@@ -9,7 +9,11 @@ import re
 from dataclasses import dataclass
 
 from requorum.changes import Change, StartEtcd
+from requorum.facts.advisor import ProgramAdvice
 from requorum.facts.host import HostFacts
+from requorum.facts.process import Process
+from requorum.facts.runtime import CONTAINER, MANIFEST
+from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes import transient_force
 from requorum.runtimes.base import check_no_conflicts, check_unit_loaded, config_not_read
@@ -23,6 +27,11 @@ _CONTAINER_SCOPE = re.compile(r"(docker|runc|libpod|crio|cri-containerd)-.*\.sco
 @dataclass(frozen=True)
 class Systemd(UnitRuntime):
     """The `Runtime` for an etcd that a unit runs on the host itself."""
+
+    name = "service"
+    env_dialect = Dialect.SYSTEMD
+    needs_container_engine = False
+    unknown_version_reason = ""
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         """Start the unit. With Type=notify, etcd tells systemd when it is serving; otherwise it is polled."""
@@ -41,6 +50,49 @@ class Systemd(UnitRuntime):
 
     def force_path(self, facts: HostFacts) -> str:
         return facts.unit.runtime.force
+
+    def extract_tools(self, facts: HostFacts) -> Change | None:
+        return None
+
+    def remove_tools(self, facts: HostFacts) -> list[Change]:
+        return []
+
+    def evidence(self, facts: HostFacts) -> str:
+        return f"{facts.unit.runtime.unit} runs it, and there is neither {MANIFEST} nor {CONTAINER}"
+
+    def program_advice(self, facts: HostFacts) -> ProgramAdvice:
+        return ProgramAdvice(
+            etcd_remedy="Install etcd-server.",
+            etcdctl_remedy="Install etcd-client.",
+            v2_etcdctl_remedy="Install the etcdctl of this etcd release.",
+            absence="is not installed, or does not run",
+        )
+
+    def owner(self, facts: HostFacts) -> str:
+        return "" if facts.unit.user == "root" else facts.unit.user
+
+    def container_user(self, facts: HostFacts) -> tuple[str, set[str]]:
+        return "", set()
+
+    def stray_processes(self, facts: HostFacts) -> list[Process]:
+        """Return the etcd processes that run outside the service's unit, so that stopping the unit does not stop them.
+
+        None count while the unit has a main process, because a wrapper (su, runuser) may put etcd in another cgroup. A
+        process without arguments is starting or exiting, and is usually the survey's own `etcd --version`.
+        """
+        runtime = facts.unit.runtime
+        if runtime.manifest_missing or facts.unit.main_pid:
+            return []
+        return [
+            process for process in facts.processes if process.has_arguments and not process.belongs_to(runtime.unit)
+        ]
+
+    def can_lead_joins_while_forced(self, facts: HostFacts) -> bool:
+        """Return whether etcd is its unit's main process. For a stopped etcd, `Type=notify` suggests that it will be."""
+        if facts.processes:
+            return all(process.pid == facts.unit.main_pid for process in facts.processes)
+        launch = facts.conf.launch
+        return launch is None or launch.service_type.startswith("notify")
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         unit = facts.unit

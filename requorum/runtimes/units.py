@@ -9,32 +9,30 @@ whose file is in /etc, and because Requorum could not tell its own mask from an 
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Sequence
 
 from requorum.changes import Change, EnableEtcd, ReloadUnits, RemoveFile, RunEtcd, StopEtcd, WriteFile
-from requorum.diagnosis.preflight.start_failures import start_command, stop_command, stray_processes
-from requorum.etcd.config import env_file
-from requorum.etcd.config.model import EtcdConfig
+from requorum.diagnosis.preflight.start_failures import start_command, stop_command
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.problems import Problem
-from requorum.runtimes.base import FENCED, FORCE_LEFT, format_steps
+from requorum.runtimes.base import FENCED, FORCE_LEFT, Runtime, format_steps
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""
 
 
-class UnitRuntime(ABC):
+class UnitRuntime(Runtime):
     """The shared part of a `Runtime` in which a systemd unit starts and stops etcd."""
 
     @abstractmethod
     def force_files(self, facts: HostFacts) -> list[str]:
         """Return the files that an operator must delete to undo `force`."""
 
-    def parse_config(self, text: str) -> EtcdConfig:
-        return env_file.parse(text)
+    def definition_files(self, facts: HostFacts) -> tuple[str, ...]:
+        return facts.unit.fragment, *facts.unit.drop_ins, *facts.unit.environment_files
 
     def stop(self, facts: HostFacts) -> list[Change]:
         runtime = facts.unit.runtime
@@ -66,15 +64,6 @@ class UnitRuntime(ABC):
     def unfence(self, facts: HostFacts) -> list[Change]:
         path = facts.unit.runtime.fence
         return [RemoveFile(facts.name, path), ReloadUnits(facts.name, path, present=False)]
-
-    def unfence_only(self, facts: HostFacts) -> list[Change]:
-        return self.unfence(facts)
-
-    def duplicates(self, facts: HostFacts) -> list[Problem]:
-        return []
-
-    def abort_obstacles(self, facts: HostFacts) -> list[Problem]:
-        return []
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:
         unit, short = facts.unit, facts.unit.runtime.short
@@ -122,7 +111,7 @@ class UnitRuntime(ABC):
             command = f"systemctl disable --now {short}"
         elif unit.fragment.startswith("/etc/systemd/system/"):  # masking a unit there fails with "File exists"
             command = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
-        return " && ".join((command, *map(stop_command, stray_processes(facts))))
+        return " && ".join((command, *map(stop_command, self.stray_processes(facts))))
 
     def restart_command(self, facts: HostFacts) -> str:
         return f"systemctl restart {facts.unit.runtime.short}"

@@ -6,6 +6,7 @@ Hosts are given by number. Whatever a test does not specify is as on a healthy m
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from requorum.etcd.config import env_file
@@ -22,6 +23,8 @@ from requorum.facts.marker import Marker
 from requorum.facts.process import Process
 from requorum.facts.service import FENCE, FORCE, Unit
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
+from requorum.parsing.env_file import Dialect
+from requorum.runtimes.registry import runtime_for
 from requorum.runtimes.systemd import Systemd
 
 CLUSTER = 0xC1
@@ -80,6 +83,20 @@ def healthy_api(n: int, listed: tuple[Member, ...], *, leader: int = 0, cluster:
 DEAF = Api(None, None, linear=False, error="etcd is not active")
 
 
+def parse_conf(text: str, dialect: Dialect = Dialect.SYSTEMD) -> EtcdConfig:
+    """Return the settings in the content of /etc/etcd/etcd.conf."""
+    return env_file.EnvFile(dialect=dialect).parse({env_file.PATH: text})
+
+
+def parse_sourced(text: str) -> EtcdConfig:
+    return parse_conf(text, Dialect.SHELL)
+
+
+def with_advisor(found: Unit) -> Unit:
+    """Attach the runtime that a unit's facts describe, as a survey does."""
+    return replace(found, advisor=runtime_for(found.runtime))
+
+
 def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConfig:
     values = {
         "ETCD_NAME": f"m{n}",
@@ -91,7 +108,7 @@ def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConfig:
         "ETCD_INITIAL_CLUSTER_STATE": "new",
         **more,
     }
-    return env_file.parse("".join(f"{key}={value}\n" for key, value in values.items()))
+    return parse_conf("".join(f"{key}={value}\n" for key, value in values.items()))
 
 
 def unit(

@@ -11,8 +11,7 @@ from requorum.facts.pod import Pod
 from requorum.facts.runtime import MANIFEST, RuntimeFacts
 from requorum.facts.service import Unit
 from requorum.runtimes.container import Container
-from requorum.runtimes.registry import with_advisor
-from tests.unit.builders import unit
+from tests.unit.builders import unit, with_advisor
 
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")
 POD = Pod(manifest.parse(pods.etcd_manifest(HOST), MANIFEST))

@@ -30,6 +30,7 @@ from requorum.remote import CommandEnded, LocalRunner, harmless, redact
 from requorum.remote.recording import recorded_errors, recorded_output
 from requorum.remote.testinfra import TestinfraHost
 from tests.planted import leaks
+from tests.unit.builders import parse_conf, parse_sourced
 from tests.unit.facts.fake_systemd_host import printed_files
 
 ONE, TWO = "a=https://192.0.2.1:2380", "b=https://192.0.2.2:2380"
@@ -130,9 +131,9 @@ def test_service_log(plant: Plant, line: str) -> None:
         (lambda text: variables(text, "f", Dialect.SHELL), "{secret}"),
         (lambda text: variables(text, "f", Dialect.SHELL), "{name}=${secret}"),
         (lambda text: directives(text, "f"), "[{secret}"),
-        (env_file.parse, '{name}="{secret}'),
-        (env_file.parse, "ETCD_LISTEN_PEER_URLS=https://a:1 # {secret}"),
-        (env_file.parse_sourced, "; {secret}"),
+        (parse_conf, '{name}="{secret}'),
+        (parse_conf, "ETCD_LISTEN_PEER_URLS=https://a:1 # {secret}"),
+        (parse_sourced, "; {secret}"),
         (config.parse, "{name}: *{secret}"),
         (config.parse, "{name}: !{secret}!a b"),
         (lambda text: manifest.parse(text, "etcd.yaml"), "spec:\n  containers:\n  - a: !{secret} b"),
@@ -169,7 +170,7 @@ def test_only_declared_output_is_recorded(tmp_path: Path) -> None:
 
 def test_failed_comparison_shows_no_file() -> None:
     text = f"ETCD_NAME=a\nHUE={SECRET}\n"
-    assert_clean(f"{describe_mismatch(text, 'x')} {describe_mismatch(env_file.parse(text), None)}", "2 lines")
+    assert_clean(f"{describe_mismatch(text, 'x')} {describe_mismatch(parse_conf(text), None)}", "2 lines")
     assert_clean(assertion_message(AssertionError(f"assert 'x' in 'ETCD_NA...{SECRET}'")), "'x' in")
 
 

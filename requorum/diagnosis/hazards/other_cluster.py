@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
 from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, NO_RESPONSE
 from requorum.diagnosis.keep_stopped import keep_stopped_command
@@ -228,13 +227,13 @@ def find_empty_control_plane(reached: Sequence[HostFacts]) -> list[Problem]:
 
 def _is_empty_control_plane(facts: HostFacts) -> bool:
     data = facts.on_disk
-    return is_kubeadm(facts) and data is not None and data.is_bare_control_plane and is_founder(data)
+    return facts.advisor.implies_control_plane and data is not None and data.is_bare_control_plane and is_founder(data)
 
 
 def _is_bare(facts: HostFacts) -> bool:
     """Return whether a host has the data of a control plane without any user's write, or of one that has yet to start."""
     data = facts.on_disk
-    return data is not None and (data.is_bare_control_plane or (data.unwritten and is_kubeadm(facts)))
+    return data is not None and (data.is_bare_control_plane or (data.unwritten and facts.advisor.implies_control_plane))
 
 
 def _began_later(facts: HostFacts, new: DataDir, original: HostFacts, old: DataDir) -> bool:

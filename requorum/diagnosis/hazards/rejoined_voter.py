@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.bump import can_bump, is_kubeadm
+from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.verdict.lineage import first_difference, is_half_forced
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
@@ -74,7 +74,7 @@ def find_rejoined_voters(survey: Survey) -> RejoinedVoters | None:
     with_data = [f for f in reached_hosts(survey) if f.has_data and not (f.data is not None and f.data.unwritten)]
     rejoined = tuple(filter(_has_voted_without_data, with_data))
     others = [facts for facts in with_data if facts not in rejoined]
-    if not rejoined or len(others) != 1 or not is_kubeadm(survivor := others[0]):
+    if not rejoined or len(others) != 1 or not (survivor := others[0]).advisor.implies_control_plane:
         return None
     data = survivor.on_disk
     if data is None or data.error or (survivor.own_marker is not None and not survivor.own_marker.forces):
@@ -117,7 +117,12 @@ def is_about_to_serve(facts: HostFacts, voters: int) -> bool:
 
     It does so if it lists every voter, or only itself. With any other list etcd exits.
     """
-    if not is_kubeadm(facts) or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
+    if (
+        not facts.advisor.implies_control_plane
+        or facts.marker
+        or stays_stopped(facts)
+        or not facts.unit.runtime.runs_at_boot
+    ):
         return False
     can_start = len({name for name, _ in facts.conf.initial_cluster}) in (1, voters)
     return can_start and (bool(facts.processes) or "member" not in facts.machine.data_entries)

@@ -18,7 +18,6 @@ from requorum.diagnosis.preflight.start_failures import (
     check_ownership,
     port_conflicts,
     start_obstacles,
-    stray_processes,
 )
 from requorum.diagnosis.restore.versions import check_etcdutl
 from requorum.diagnosis.wording import as_sentence
@@ -147,7 +146,7 @@ def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
             "Stopping the unit would not stop it.",
             remedy,
         )
-        for process in stray_processes(facts)
+        for process in facts.advisor.stray_processes(facts)
     ]
 
 
@@ -173,7 +172,7 @@ def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
 def _unforce_advice(facts: HostFacts) -> str:
     advice = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
     if facts.forced:
-        advice += f"\nThen restart etcd:\n  {facts.unit.advisor.restart_command(facts)}"
+        advice += f"\nThen restart etcd:\n  {facts.advisor.restart_command(facts)}"
     return advice
 
 
@@ -195,7 +194,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
                 facts.name,
                 f"--{FORCE_FLAG} is on etcd's command line, set to false. "
                 "etcd would ignore the variable with which Requorum forces a new cluster, or refuse to start.",
-                facts.unit.advisor.flag_removal_advice(facts, FORCE_FLAG),
+                facts.advisor.flag_removal_advice(facts, FORCE_FLAG),
             )
         ]
     return []
@@ -346,25 +345,20 @@ def consistent_index_notes(facts: HostFacts) -> list[str]:
 
 
 def check_binaries(facts: HostFacts) -> list[Problem]:
-    """Return a problem if etcd or etcdctl is missing or is an unsupported release.
-
-    A pod or a container takes both from its image, so the remedy is then never to install a package.
-    """
-    machine, name, in_image, problems = facts.machine, facts.name, facts.unit.runtime.uses_image, []
-    own_etcdctl = "The host's etcdctl takes precedence over the image's."
+    """Return a problem if etcd or etcdctl is missing or is an unsupported release."""
+    machine, name, advice, problems = facts.machine, facts.name, facts.advisor.program_advice(facts), []
     if not machine.etcdctl_version:
-        remedy = f"{own_etcdctl} Fix it or remove it." if in_image else "Install etcd-client."
-        problems.append(Problem("etcdctl-missing", name, "etcdctl is not installed, or does not run.", remedy))
+        problems.append(
+            Problem("etcdctl-missing", name, "etcdctl is not installed, or does not run.", advice.etcdctl_remedy)
+        )
     if not machine.etcd_version:
-        remedy = f"Make sure that Docker can run the image {facts.image}." if in_image else "Install etcd-server."
-        problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", remedy))
+        problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", advice.etcd_remedy))
     elif not capabilities(machine.etcd_version).supported:
         summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} and later 3.x versions."
         return [Problem("etcd-version-unsupported", name, summary, "Follow etcd's own disaster recovery guide.")]
     elif facts.enables_v2 and facts.v2.there and not facts.v2.supports_v2:
-        remedy = f"{own_etcdctl} Remove it." if in_image else "Install the etcdctl of this etcd release."
         summary = "etcd serves the v2 API, but the etcdctl on this host does not support it."
-        problems.append(Problem("etcdctl-lacks-v2", name, summary, remedy))
+        problems.append(Problem("etcdctl-lacks-v2", name, summary, advice.v2_etcdctl_remedy))
     return problems
 
 
@@ -373,8 +367,7 @@ def unknown_version_notes(facts: HostFacts) -> list[str]:
     if not facts.version_unconfirmed:
         return []
     fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.uses_host_binary else ""
-    is_pod = facts.unit.runtime.kind == "static-pod"
-    why = "the kubelet removes both a minute after a pod exits" if is_pod else "no container of etcd is running"
+    why = facts.advisor.unknown_version_reason
     return [
         f"The etcd version in the image {facts.image} is not known yet. Neither its binary nor its log is available on "
         f"{facts.name}: {why}. {fallback}This is not a fault. "

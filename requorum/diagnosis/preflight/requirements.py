@@ -12,7 +12,6 @@ from dataclasses import dataclass
 
 from requorum.facts.host import HostFacts
 from requorum.facts.requirements import PACKAGE_OF, Denied
-from requorum.facts.runtime import docker_options
 from requorum.problems import Problem
 
 _SANDBOX = ("unshare", "setpriv", "mount", "ip")
@@ -63,45 +62,20 @@ def _check_installed(facts: HostFacts, programs: Iterable[str], purpose: str, al
     ]
 
 
-def owner_of(facts: HostFacts) -> str:
-    """Return the name or ID of the user that must own etcd's files; empty to use the owner of the data directory.
-
-    The user of a container's unit runs the Docker client, not etcd. The container's own user ID may be mapped to another
-    on the host, so it counts only if the directory belongs to root, as that of a new disk does.
-    """
-    unit, disk = facts.unit, facts.machine.provisions.disk("data")
-    if not unit.runtime.uses_image:
-        return "" if unit.user == "root" else unit.user
-    user, _ = _container_user(facts)
-    return user if disk is not None and disk.owner == 0 else ""
-
-
 def new_owner_of(facts: HostFacts) -> str:
-    """Return the user who is given the denied directories: `owner_of`, or else the data directory's owner."""
+    """Return the user who is given the denied directories: etcd's user, or else the data directory's owner."""
     disk = facts.machine.provisions.disk("data")
-    return owner_of(facts) or (str(disk.owner) if disk else "")
-
-
-def _container_user(facts: HostFacts) -> tuple[str, set[str]]:
-    """Return a container's user ID, empty for root or a name, and its groups. The default group has the user's ID."""
-    if pod := facts.unit.pod:
-        user, group, added = pod.manifest.user, pod.manifest.group, []
-    else:
-        options = [(name, value.strip("\"'")) for name, value in docker_options(facts.unit.exec_start)[0]]
-        user, _, group = (dict(options).get("--user") or dict(options).get("-u", "")).partition(":")
-        added = [value for name, value in options if name == "--group-add"]
-    return user if user.isdecimal() and user != "0" else "", {group or user, *added}
+    return facts.advisor.owner(facts) or (str(disk.owner) if disk else "")
 
 
 def denied_directories(facts: HostFacts, *, creates_wal: bool) -> list[Denied]:
     """Return the directories that etcd's user cannot use. `creates_wal`: etcd will start without data."""
     denied = list(facts.machine.provisions.denied)
-    if facts.unit.runtime.uses_image:
-        user, groups = _container_user(facts)
-        for one in facts.machine.provisions.root_owned if user else ():
-            needed = stat.S_IRWXG if one.group in groups else stat.S_IRWXO
-            if one.mode & needed != needed:
-                denied.append(one.directory)
+    user, groups = facts.advisor.container_user(facts)
+    for one in facts.machine.provisions.root_owned if user else ():
+        needed = stat.S_IRWXG if one.group in groups else stat.S_IRWXO
+        if one.mode & needed != needed:
+            denied.append(one.directory)
     return [one for one in denied if creates_wal or one.kind != "wal-parent"]
 
 

@@ -1,13 +1,11 @@
-"""Check how etcd is run on each host. What is specific to one runtime comes from `facts.unit.advisor`."""
+"""Check how etcd is run on each host. What is specific to one runtime comes from `facts.advisor`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.etcd.versions import capabilities
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
-from requorum.facts.pod_profile import KUBEADM
 from requorum.problems import Problem
 
 
@@ -15,18 +13,18 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
     """Return the problems of hosts whose runtime is not the `declared` one, or is not the only one enabled."""
     problems = []
     for facts in reached:
-        runtime = facts.unit.runtime
+        runtime, name, evidence = facts.unit.runtime, facts.advisor.name, facts.advisor.evidence(facts)
         if runtime.manifest_missing:
             # A host without data can only rejoin, and `runtime_obstacles` reports this before it does.
             if facts.has_data and not facts.processes:
                 problems += runtime_obstacles(facts)
             continue
-        if declared not in ("auto", runtime.kind):
+        if declared not in ("auto", name):
             problems.append(
                 Problem(
                     "runtime-mismatch",
                     facts.name,
-                    f"The inventory sets etcd.runtime to {declared}, but etcd runs as a {runtime.kind}: {runtime.why}.",
+                    f"The inventory sets etcd.runtime to {declared}, but etcd runs as a {name}: {evidence}.",
                     "Set `runtime: auto` in the inventory, or fix what makes the host look like another runtime.",
                 )
             )
@@ -34,7 +32,7 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
             Problem(
                 "runtime-duplicate",
                 facts.name,
-                f"etcd runs as a {runtime.kind} ({runtime.why}), but {other} is also active or enabled.",
+                f"etcd runs as a {name} ({evidence}), but {other} is also active or enabled.",
                 f"A host must have only one etcd. Remove the one that does not run your cluster. If that is {other}, run:\n"
                 f"  systemctl disable --now {other} && systemctl mask {other}",
             )
@@ -45,29 +43,12 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
 
 def duplicate_manifests(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the problems of hosts that define etcd twice, so that it could be neither stopped nor started."""
-    return [problem for facts in reached for problem in facts.unit.advisor.duplicates(facts)]
+    return [problem for facts in reached for problem in facts.advisor.duplicates(facts)]
 
 
 def runtime_obstacles(facts: HostFacts) -> list[Problem]:
     """Return what prevents Requorum from stopping, starting or forcing etcd on this host."""
-    return facts.unit.advisor.obstacles(facts)
-
-
-def is_kubeadm_pod(facts: HostFacts) -> bool:
-    """Return whether etcd is kubeadm's static pod. Its settings are in its manifest, so editing them restarts it."""
-    return facts.unit.runtime.kind == "static-pod" and facts.unit.runtime.profile == KUBEADM
-
-
-def is_killed_without_quorum(facts: HostFacts) -> bool:
-    """Return whether a probe of kubeadm's pod will kill an etcd that has no quorum.
-
-    The startup probe does so to an etcd that has not served since its start. The liveness probe does so only in older
-    manifests, where it needs a quorum.
-    """
-    pod = facts.unit.pod
-    if pod is None or not is_kubeadm_pod(facts) or not facts.unit.runtime.runs_at_boot:
-        return False
-    return pod.manifest.liveness_needs_quorum or (bool(pod.manifest.startup_seconds) and facts.api.status is None)
+    return facts.advisor.obstacles(facts)
 
 
 def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[str]:
@@ -100,15 +81,3 @@ def needs_restart_on_abort(facts: HostFacts) -> bool:
     marker = facts.marker
     was_running = marker is not None and marker.forces and marker.found is not None and marker.found.starts
     return was_running and not facts.api.is_healthy and facts.unit.probe_removed and facts.unit.runtime.runs_at_boot
-
-
-def probe_needs_all_members(facts: HostFacts) -> bool:
-    """Return whether the liveness probe fails, and so kills etcd, unless every listed member is healthy.
-
-    `etcdctl cluster-health` requires all members from etcdctl 3.3 on, whatever the server's version. In 3.2, one
-    healthy member is enough.
-    """
-    pod = facts.unit.pod
-    if pod is None or not pod.manifest.probes_cluster:
-        return False
-    return capabilities(pod.etcdctl_version or facts.machine.etcd_version).health_needs_all_members

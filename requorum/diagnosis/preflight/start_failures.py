@@ -65,18 +65,6 @@ def _host_start_advice(facts: HostFacts, owner: str) -> list[str]:
     ]
 
 
-def stray_processes(facts: HostFacts) -> list[Process]:
-    """Return the etcd processes that run outside the service's unit, so that stopping the unit does not stop them.
-
-    None count while the unit has a main process, because a wrapper (su, runuser) may put etcd in another cgroup. A
-    process without arguments is starting or exiting, and is usually the survey's own `etcd --version`.
-    """
-    runtime = facts.unit.runtime
-    if runtime.uses_image or runtime.manifest_missing or facts.unit.main_pid:
-        return []
-    return [process for process in facts.processes if process.has_arguments and not process.belongs_to(runtime.unit)]
-
-
 def stop_command(stray: Process) -> str:
     """Return the command that stops a stray etcd permanently and waits until it has exited.
 
@@ -92,11 +80,11 @@ def start_command(facts: HostFacts) -> str:
     unit = facts.unit
     first = [  # a stray process holds the ports and the data
         ManualStep(stop_command(stray), f"{stray} outside {unit.runtime.unit} and must stop first.")
-        for stray in stray_processes(facts)
+        for stray in facts.advisor.stray_processes(facts)
     ]
     if facts.machine.saved_segment and not unit.is_running:
         first.append(_restore_wal_step(facts))
-    return unit.advisor.start_advice(facts, first)
+    return facts.advisor.start_advice(facts, first)
 
 
 def _restore_wal_step(facts: HostFacts) -> ManualStep:
@@ -199,7 +187,7 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
     return [
         *problems,
         *check_ownership(facts),
-        *facts.unit.advisor.config_problems(facts),
+        *facts.advisor.config_problems(facts),
         *port_conflicts(facts),
         *_check_certificates(facts),
         *_check_peer_urls(facts),

@@ -54,11 +54,9 @@ def check_etcdutl(facts: HostFacts) -> list[Problem]:
     machine = facts.machine
     if not capabilities(machine.etcd_version).needs_etcdutl or restore_tool_version(facts):
         return []
-    found = "is not installed, or does not run"
+    found = facts.advisor.program_advice(facts).absence
     if machine.etcdutl_version:
         found = f"has the older version {machine.etcdutl_version}"
-    elif facts.unit.runtime.uses_image:
-        found = f"is neither in the image {facts.image} nor on the host"
     summary = f"etcdutl {found}. etcd {machine.etcd_version} needs its etcdutl to verify or restore a snapshot."
     remedy = f"Install the etcdutl of etcd {machine.etcd_version} on the host, for example as /usr/local/bin/etcdutl."
     return [Problem("etcdutl-missing", facts.name, summary, remedy)]

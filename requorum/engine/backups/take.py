@@ -36,7 +36,6 @@ from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.api import denial_in
 from requorum.facts.host import HostFacts
-from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.shell import CTL
 from requorum.facts.v2_api import CTL2
 from requorum.inventory import Inventory
@@ -47,10 +46,6 @@ from requorum.remote.channel import Sink
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.watch import STALL_SECONDS, watch_read
 
-_KUBEADM_PKI = tuple(
-    f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")
-)
-"""The files of kubeadm's etcd that no setting refers to. Other installers keep such files in /etc/etcd."""
 _LOCAL_RESERVE = 16 << 20
 """The bytes allowed on the control node for the configuration archives."""
 
@@ -214,16 +209,10 @@ class _Job:
             path.unlink(missing_ok=True)
 
     def _save_configuration(self, facts: HostFacts) -> None:
-        auth, unit = self._inventory.etcd.auth, facts.unit
-        launchers = (
-            (unit.runtime.profile.manifest,) if unit.pod else (unit.fragment, *unit.drop_ins, *unit.environment_files)
-        )
-        authority = _KUBEADM_PKI if unit.pod and unit.runtime.profile == KUBEADM else ()
+        auth, files = self._inventory.etcd.auth, facts.advisor.definition_files(facts)
         login = (str(auth.cert), str(auth.key)) if auth and auth.cert else ()
         try:
-            self._apply(
-                operations.back_up_configuration(facts, self._paths(facts.name), (*launchers, *authority, *login))
-            )
+            self._apply(operations.back_up_configuration(facts, self._paths(facts.name), (*files, *login)))
         except (ChangeStoppedError, RemoteError) as error:
             self._discard(backup_dir.config_archive(facts.name))
             self._missing[facts.name] = error.found

@@ -79,7 +79,7 @@ def _parse(facts: HostFacts, result: Result) -> Hash:
     try:
         return parse_hash(_output(result))
     except ValueError as error:
-        advice = f"Check etcd's service log on {facts.name}:\n{facts.unit.advisor.log_command(facts)}"
+        advice = f"Check etcd's service log on {facts.name}:\n{facts.advisor.log_command(facts)}"
         raise UnexpectedOutputError(facts.name, expected="a hash", found=str(error), advice=advice) from None
 
 

@@ -15,7 +15,6 @@ from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, s
 from requorum.diagnosis.preflight.hosts import LEAVE_OUT
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.joins.survivor_restart import is_started_only_by_systemd
 from requorum.engine.roles import Role
 from requorum.engine.survey.shared_history import have_common_record
 from requorum.engine.survey.surveyor import UnexpectedOutputError
@@ -114,7 +113,7 @@ def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:
         return False
     if cluster.diagnosis.verdict is Verdict.LOST and cluster.run.hosts(Role.BUMPED):
         return True
-    return bool(cluster.run.hosts(Role.RESTARTED_LAST)) and is_started_only_by_systemd(survivor)
+    return bool(cluster.run.hosts(Role.RESTARTED_LAST)) and survivor.advisor.can_lead_joins_while_forced(survivor)
 
 
 def unhealthy_peers(cluster: Cluster, etcd: EtcdMember) -> list[str]:

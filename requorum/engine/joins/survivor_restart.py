@@ -30,8 +30,7 @@ def can_restart_last(survivor: HostFacts, members: Sequence[HostFacts], hosts: S
     return (
         len(members) >= _QUORUM_WITHOUT_ONE
         and has_learners(survivor, members)
-        and survivor.unit.runtime.kind == "service"
-        and is_started_only_by_systemd(survivor)
+        and survivor.advisor.can_lead_joins_while_forced(survivor)
         and not any(client_roles(facts) for facts in hosts)
     )
 
@@ -46,14 +45,5 @@ def has_led_a_join(survivor: HostFacts) -> bool:
         survivor.forced
         and listed is not None
         and len(listed.voters) > 1
-        and survivor.unit.runtime.kind == "service"
-        and is_started_only_by_systemd(survivor)
+        and survivor.advisor.can_lead_joins_while_forced(survivor)
     )
-
-
-def is_started_only_by_systemd(facts: HostFacts) -> bool:
-    """Return whether etcd is its unit's main process. For a stopped etcd, `Type=notify` suggests that it will be."""
-    if facts.processes:
-        return all(process.pid == facts.unit.main_pid for process in facts.processes)
-    launch = facts.conf.launch
-    return launch is None or launch.service_type.startswith("notify")

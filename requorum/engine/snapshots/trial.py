@@ -31,7 +31,8 @@ from requorum.facts.runtime import TOOLS
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.recording import recorded_errors
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+from requorum.runtimes.image_tools import RemoveTools
+from requorum.runtimes.registry import runtime_of
 
 SANDBOX_EXTRA = 200_000_000
 """What the sandbox needs apart from the database: two WAL segments, and room to grow."""
@@ -187,8 +188,8 @@ def sandbox_programs(remote: Remote, facts: HostFacts) -> Iterator[tuple[HostFac
 
     Raises SnapshotError and RemoteError.
     """
-    extract = ExtractTools(facts.name, facts.image)
-    if not facts.unit.runtime.uses_image or remote.run(harmless(extract.test())).exit == 0:
+    extract = runtime_of(facts).extract_tools(facts)
+    if extract is None or remote.run(harmless(extract.test())).exit == 0:
         yield facts, str
         return
     try:

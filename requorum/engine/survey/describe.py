@@ -16,7 +16,7 @@ def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], .
         return (("etcd", "none (client-only host)"), ("host name", facts.machine.hostname), *shared)
     rows = [
         ("etcd", f"{facts.conf.name}, version {facts.machine.etcd_version or 'unknown'}, {facts.unit.state}"),
-        ("runs as", f"{facts.unit.runtime.kind}: {facts.unit.runtime.why}"),
+        ("runs as", f"{facts.advisor.name}: {facts.advisor.evidence(facts)}"),
         ("host name", facts.machine.hostname),
         ("health", "serves linearizable reads" if facts.api.is_healthy else "does not serve linearizable reads"),
         ("data", f"{facts.conf.data_dir}, {facts.machine.data_used} bytes used, {facts.machine.data_free} free"),

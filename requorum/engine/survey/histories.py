@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import combinations
 
-from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
 from requorum.engine.snapshots.file_image import FileImage
 from requorum.engine.snapshots.store import SnapshotStore
@@ -47,7 +46,9 @@ def read_histories(
         with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
             has_founder = any(facts.data is not None and is_founder(facts.data) for facts in found.values())
             if has_founder or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy)):
-                live = pool.map(lambda f: _read_busy(remotes[f.name], f) if is_kubeadm(f) else read(f), healthy)
+                live = pool.map(
+                    lambda f: _read_busy(remotes[f.name], f) if f.advisor.implies_control_plane else read(f), healthy
+                )
                 found |= {f.name: replace(f, live_data=data) for f, data in zip(healthy, live, strict=True)}
                 unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
                 found |= {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
@@ -101,7 +102,9 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
     """
     healthy = [facts.api for facts in reached if facts.api.is_healthy]
     lists = {frozenset(m.id for m in api.members.members) for api in healthy if api.members is not None}
-    voters = [len(f.api.members.voters) for f in reached if is_kubeadm(f) and f.api.members is not None]
+    voters = [
+        len(f.api.members.voters) for f in reached if f.advisor.implies_control_plane and f.api.members is not None
+    ]
     pairs = combinations([api.status for api in healthy if api.status is not None], 2)
     return (
         any(facts.data is not None and facts.data.has_wal and not facts.data.error for facts in reached)

@@ -24,9 +24,7 @@ from requorum.engine.survey.discovery import Hints, discover
 from requorum.engine.survey.histories import read_histories
 from requorum.engine.survey.member_data import read_data, read_database
 from requorum.engine.survey.shared_history import find_unrelated, have_common_record
-from requorum.etcd.config.manifest import ManifestSource
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
-from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
@@ -66,7 +64,7 @@ from requorum.remote import (
     harmless,
 )
 from requorum.remote import lock as hostlock
-from requorum.runtimes.registry import parse_unit, runtime_for
+from requorum.runtimes.registry import parse_unit
 
 Found = TypeVar("Found")
 
@@ -536,8 +534,8 @@ def _parse_host(
     host = read("machine", lambda text: machine.parse(text, known.machine if known else None), lambda f: f.machine)
     if "versions" in outputs:
         host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
-    if "conf" in outputs and isinstance(source, ManifestSource):  # without the manifest, the unit cannot be read either
-        read("conf", lambda text: _require_manifest(name, text, source), lambda _: None)
+    if "conf" in outputs:  # without a pod's manifest, the unit cannot be read either
+        read("conf", lambda text: _require_files(name, text, source), lambda _: None)
     unit = read("unit", parse_unit, lambda facts: facts.unit)
     recovery_marker, forced_by, restored_by = read(
         "mark", marker.parse_all, lambda facts: (facts.marker, facts.forced_by, facts.restored_by)
@@ -566,9 +564,11 @@ def _parse_host(
     )
 
 
-def _require_manifest(name: str, output: str, source: ManifestSource) -> None:
-    if source.path in config_files.parse(output).missing:
-        raise ConfigMovedError(name, expected="etcd's settings", found=f"no {source.path}", advice=_RERUN)
+def _require_files(name: str, output: str, source: ConfigSource) -> None:
+    files = config_files.parse(output)
+    for path in source.required:
+        if path not in files.texts and path not in files.unreadable:
+            raise ConfigMovedError(name, expected="etcd's settings", found=f"no {path}", advice=_RERUN)
 
 
 def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, version: str) -> EtcdConfig:
@@ -577,11 +577,7 @@ def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, vers
     for path, reason in files.unreadable.items():
         raise _as_remote_error(unreadable_file(name, path, reason))
     try:
-        if isinstance(source, UnitSource | ManifestSource):
-            return replace(source, version=version).parse(files.texts)
-        if source.paths[0] not in files.texts:
-            raise MissingFileError(source.paths[0], unit.runtime.unit)
-        return runtime_for(unit).parse_config(files.texts[source.paths[0]])
+        return source.as_read_by(version, unit.advisor.env_dialect).parse(files.texts)
     except MissingFileError as error:
         raise ConfigMovedError(name, expected="etcd's settings", found=str(error), advice=_RERUN) from None
 

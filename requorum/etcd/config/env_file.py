@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from requorum.etcd.config.model import (
     ConfigError,
@@ -59,6 +59,12 @@ class EnvFile:
         """The one file."""
         return (self.path,)
 
+    required = paths
+
+    def as_read_by(self, version: str, dialect: Dialect) -> EnvFile:
+        """Return this source with the dialect. Every version reads the same variables."""
+        return replace(self, dialect=dialect)
+
     def spell(self, setting: str) -> str:
         """Return the variable of a setting."""
         return variable_of(setting)
@@ -94,16 +100,6 @@ class EnvFile:
             return {self.path: env_file.edit(texts[self.path], self.path, values, self.dialect)}
         except EnvFileError as error:
             raise ConfigError(printable(str(error))) from None
-
-
-def parse(text: str, *, by_systemd: bool = True) -> EtcdConfig:
-    """Return the settings in the content of the usual file, which systemd or else Docker loads. Raises ConfigError."""
-    return EnvFile(dialect=Dialect.SYSTEMD if by_systemd else Dialect.DOCKER).parse({PATH: text})
-
-
-def parse_sourced(text: str) -> EtcdConfig:
-    """Like `parse`, for a file that a shell sources."""
-    return EnvFile(dialect=Dialect.SHELL).parse({PATH: text})
 
 
 def unquoted(value: str) -> str:

@@ -29,6 +29,7 @@ from requorum.etcd.config.model import (
 )
 from requorum.etcd.versions import capabilities
 from requorum.parsing import pod_manifest
+from requorum.parsing.env_file import Dialect
 from requorum.parsing.pod_manifest import ManifestError, child, items
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 
@@ -100,6 +101,12 @@ class ManifestSource:
     def paths(self) -> tuple[str, ...]:
         """The one file."""
         return (self.path,)
+
+    required = paths
+
+    def as_read_by(self, version: str, dialect: Dialect) -> ManifestSource:
+        """Return this source with the version. A manifest has only one syntax."""
+        return replace(self, version=version)
 
     def spell(self, setting: str) -> str:
         """Return the flag of a setting."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 from urllib.parse import urlsplit
 
+from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.words import PLAIN
 
@@ -45,6 +46,13 @@ class ConfigSource(Protocol):
     @property
     def paths(self) -> tuple[str, ...]:
         """The files on the host that contain settings. The first is the main one."""
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """The files that must exist, whatever the others contain."""
+
+    def as_read_by(self, version: str, dialect: Dialect) -> ConfigSource:
+        """Return this source for a version of etcd and for its runtime's syntax, which discovery does not know yet."""
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the settings in these file contents, given by path. Raises ConfigError."""

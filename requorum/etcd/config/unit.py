@@ -25,6 +25,7 @@ from requorum.etcd.config.systemd import Account, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.unit_edit import splices_for
 from requorum.etcd.versions import capabilities
+from requorum.parsing.env_file import Dialect
 
 _OWN_DROP_INS = ("requorum-fence.conf", "requorum-force.conf", "zzz-requorum-force.conf", "zz-requorum-start.conf")
 _NEEDED = (
@@ -72,6 +73,12 @@ class UnitSource:
     def operator_files(self) -> tuple[str, ...]:
         """The unit file and the drop-ins that are not Requorum's."""
         return tuple(path for path in self.unit_files if posixpath.basename(path) not in _OWN_DROP_INS)
+
+    required = ()  # `parse` finds out which files the unit needs
+
+    def as_read_by(self, version: str, dialect: Dialect) -> UnitSource:
+        """Return this source with the version. The unit's command decides each file's syntax."""
+        return replace(self, version=version)
 
     def resolve(self, texts: Mapping[str, str], last_drop_ins: tuple[str, ...] = ()) -> Resolution:
         """Return how the unit starts etcd, possibly with further drop-ins. Raises ConfigError."""

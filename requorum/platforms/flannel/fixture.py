@@ -99,7 +99,7 @@ class FlannelHosts(ClientFixture[Flannel]):
         if isinstance(facts, ClientHostFacts) or client.name not in self._started_first:
             return []
         flannel = flannel_of(facts)
-        if not (flannel.holds_docker and flannel.active != "active" and facts.unit.runtime.uses_image):
+        if not (flannel.holds_docker and flannel.active != "active" and facts.advisor.needs_container_engine):
             return []
         summary = "Docker is waiting for flanneld, flanneld for etcd, and etcd for Docker."
         return [Problem("flannel-docker-deadlock", client.name, summary, _BREAK_DEADLOCK)]

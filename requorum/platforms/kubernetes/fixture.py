@@ -86,7 +86,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
         A stop restarts the kubelet. That would end this pod's back-off, and it might bootstrap a cluster or rejoin.
         """
-        pods = [facts for facts in self._cluster.reached if facts.unit.runtime.kind == "static-pod"]
+        pods = [facts for facts in self._cluster.reached if facts.advisor.is_run_by_kubelet]
         emptied = {facts.name for facts in pods if not facts.api.is_healthy and lacks_usable_data(facts)}
         return [name for name in self.to_stop if name in emptied and name in self._cluster.diagnosis.others]
 

@@ -119,5 +119,6 @@ def _hosts_without_manifest(run: Run) -> list[str]:
         name
         for name, facts in run.all_reached.items()
         if ControlPlaneHost.of(facts) is None and name not in run.hosts(Role.MASTERS)
-        if name in run.inventory.master_names or (is_stacked and isinstance(facts, HostFacts) and facts.unit.pod)
+        if name in run.inventory.master_names
+        or (is_stacked and isinstance(facts, HostFacts) and facts.advisor.is_run_by_kubelet)
     ]

@@ -205,7 +205,7 @@ class Master(ClientState):
 
     def saves_snapshots(self, facts: HostFacts) -> bool:
         """Return whether etcd is a static pod on this master, and so is backed up through oc."""
-        return facts.unit.pod is not None
+        return facts.advisor.is_run_by_kubelet
 
     def save_snapshot(self, facts: HostFacts, directory: str) -> Change:
         """Return the change that saves a snapshot through `oc exec`."""

@@ -9,21 +9,27 @@ An edit of the manifest replaces the pod, so settings are edited only while it i
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.changes import Change
-from requorum.changes.config import set_force
-from requorum.etcd.config.manifest import ManifestSource, unforce_command, with_force
-from requorum.etcd.config.model import ConfigError, EtcdConfig
+from requorum.changes.pod_log import SavePodLog
+from requorum.etcd.config.manifest import unforce_command, with_force
+from requorum.etcd.config.model import ConfigError
+from requorum.facts import manifest
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import KUBEADM_LOG_COMMAND
 from requorum.problems import Problem
 from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps
-from requorum.runtimes.static_pod.kubelet import ReturnManifest, RunPod, StopPod
+from requorum.runtimes.static_pod.kubelet import ReturnManifest, RunPod, StopPod, set_force
+from requorum.runtimes.static_pod.problems import check_single_manifest
 from requorum.runtimes.static_pod.runtime import StaticPod
 
+_PKI = tuple(
+    f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")
+)
+"""The files of kubeadm's etcd that no setting refers to. Other installers keep such files in /etc/etcd."""
 _END_ETCD = "{ pkill -x etcd --ns 1 --nslist net || true; }"
 """Ends the etcd on the host's network, if one is running. The etcd of a workload has a network of its own."""
 
@@ -32,8 +38,10 @@ _END_ETCD = "{ pkill -x etcd --ns 1 --nslist net || true; }"
 class KubeadmPod(StaticPod):
     """The `Runtime` for kubeadm's etcd, stacked or external."""
 
-    def parse_config(self, text: str) -> EtcdConfig:
-        return ManifestSource(KUBEADM.manifest).parse({KUBEADM.manifest: text})
+    implies_control_plane = True
+    restarts_on_edit = True
+    forces_by_flag = True
+    removes_probe = False
 
     def stop(self, facts: HostFacts) -> list[Change]:
         return [_stop(facts, KUBEADM.parked)]
@@ -65,6 +73,31 @@ class KubeadmPod(StaticPod):
         if found and found.written and (found.etcd, found.enabled) == ("inactive", "enabled"):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
+
+    def save_log(self, facts: HostFacts, directory: str) -> list[Change]:
+        return [SavePodLog(facts.name, directory)]
+
+    def definition_files(self, facts: HostFacts) -> tuple[str, ...]:
+        return KUBEADM.manifest, *_PKI
+
+    def after_edit(self, facts: HostFacts, text: str) -> HostFacts:
+        parsed = manifest.parse(text, facts.conf.path)
+        pod = facts.unit.pod and replace(facts.unit.pod, manifest=parsed)
+        return replace(facts, unit=replace(facts.unit, pod=pod, exec_start=parsed.command))
+
+    def is_killed_without_quorum(self, facts: HostFacts) -> bool:
+        """Return whether a probe of kubeadm's pod will kill an etcd that has no quorum.
+
+        The startup probe does so to an etcd that has not served since its start. The liveness probe does so only in older
+        manifests, where it needs a quorum.
+        """
+        pod = facts.unit.pod
+        if pod is None or not facts.unit.runtime.runs_at_boot:
+            return False
+        return pod.manifest.liveness_needs_quorum or (bool(pod.manifest.startup_seconds) and facts.api.status is None)
+
+    def duplicates(self, facts: HostFacts) -> list[Problem]:
+        return check_single_manifest(facts, node="kubelet", installer="kubeadm command")
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         return [*_check_kubelet(facts), *_check_forcible(facts), *self.config_problems(facts)]

@@ -13,9 +13,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
-from requorum.changes.config import SetManifestForce
+from requorum.changes.config import SetForce
+from requorum.changes.files import atomic_write
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.changes.start_log import WATCH_LOG
+from requorum.etcd.config.env_file import FORCE_MARK
+from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
+from requorum.facts.config_files import beside, location
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import IS_RUNNING
@@ -215,3 +219,42 @@ move_manifest {_HOME}"""
     @property
     def _unforce(self) -> Change:
         return SetManifestForce(self.host, present=False)
+
+
+@dataclass(frozen=True)
+class SetManifestForce(SetForce):
+    """Like SetForce, for kubeadm's manifest, wherever it is. In the manifest directory, the kubelet then replaces the pod."""
+
+    after_line: int = 0
+    lines: tuple[str, ...] = ()
+    """The lines to add."""
+    sha256: str = ""
+    """The checksum of the manifest that `after_line` refers to."""
+
+    def describe(self) -> str:
+        sign, path = "+" if self.present else "-", KUBEADM.manifest
+        return "\n".join([f"--- {path}", f"+++ {path}", f"{sign}{FORCE_MARK}", f"{sign}{FORCE_ITEM}"])
+
+    def act(self) -> str:
+        guard, text = "", f"sed '{UNFORCE_SED}' \"$path\""
+        if self.present:
+            guard = f"""[ "$(sha256sum < "$path")" = "{self.sha256}  -" ] || {{
+  echo "$path has changed since it was read: it is being edited outside Requorum" >&2; return 1; }}
+"""
+            added = f"printf '%s\\n' {' '.join(map(quote, self.lines))}"
+            text = f'{{ head -n {self.after_line} "$path" && {added} && tail -n +{self.after_line + 1} "$path"; }}'
+        return f"path={location(KUBEADM.manifest)}\n{guard}{atomic_write(text, beside=beside(KUBEADM.manifest))}"
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        text = facts.conf.text
+        return facts.advisor.after_edit(super().after(facts), with_force(text) if self.present else text)
+
+
+def set_force(facts: HostFacts, *, present: bool) -> Change:
+    """Return the change that adds or removes Requorum's `--force-new-cluster` in the manifest. Raises ConfigError."""
+    conf = facts.conf
+    if not present:
+        return SetManifestForce(facts.name, present)
+    lines = with_force(conf.text, conf.path).split("\n")
+    at = next(at for at, line in enumerate(lines) if FORCE_MARK in line and FORCE_ITEM in lines[at + 1])
+    return SetManifestForce(facts.name, present, at, tuple(lines[at : at + 2]), conf.sha256)

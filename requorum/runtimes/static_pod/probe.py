@@ -7,12 +7,24 @@ middle of the recovery.
 from __future__ import annotations
 
 from requorum.changes import Change, RemoveFile
-from requorum.diagnosis.preflight.runtime import needs_restart_on_abort, probe_needs_all_members
+from requorum.diagnosis.preflight.runtime import needs_restart_on_abort
+from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.manifest import PROBE, SAVED_MANIFEST, ManifestError
 from requorum.facts.runtime import MANIFEST, PARKED
-from requorum.runtimes.registry import runtime_of
-from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, SaveManifest
+from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest
+
+
+def probe_needs_all_members(facts: HostFacts) -> bool:
+    """Return whether the liveness probe fails, and so kills etcd, unless every listed member is healthy.
+
+    `etcdctl cluster-health` requires all members from etcdctl 3.3 on, whatever the server's version. In 3.2, one
+    healthy member is enough.
+    """
+    pod = facts.unit.pod
+    if pod is None or not pod.manifest.probes_cluster:
+        return False
+    return capabilities(pod.etcdctl_version or facts.machine.etcd_version).health_needs_all_members
 
 
 def remove_probe(facts: HostFacts) -> list[Change]:
@@ -70,7 +82,7 @@ def restore_probe(facts: HostFacts) -> list[Change]:
 
 def stop_to_restore_probe(facts: HostFacts) -> list[Change]:
     """Stop a pod that runs without its probe and without a quorum. `remove_probe` explains why it must stop first."""
-    return runtime_of(facts).stop(facts) if needs_restart_on_abort(facts) else []
+    return [ParkManifest(facts.name, facts.unit.runtime.unit)] if needs_restart_on_abort(facts) else []
 
 
 def restore_probe_while_parked(facts: HostFacts) -> list[Change]:

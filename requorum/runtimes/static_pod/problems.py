@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.preflight.runtime import is_kubeadm_pod
 from requorum.diagnosis.wording import etcdctl
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError
@@ -36,12 +35,13 @@ def manifest_missing(facts: HostFacts) -> Problem:
     )
 
 
-def check_single_manifest(facts: HostFacts) -> list[Problem]:
+def check_single_manifest(facts: HostFacts, *, node: str, installer: str) -> list[Problem]:
     """Return a problem for each extra manifest, with which the pod could be neither stopped nor started.
 
     A copy that an operator has set aside is harmless: nothing runs it, and no move touches it while another manifest exists.
+    `node` and `installer` are the words for what runs the manifest and for what writes it.
     """
-    runtime, profile, node = facts.unit.runtime, facts.unit.runtime.profile, _node(facts)
+    runtime, profile = facts.unit.runtime, facts.unit.runtime.profile
     problems = [
         Problem(
             "manifest-duplicate",
@@ -56,21 +56,16 @@ def check_single_manifest(facts: HostFacts) -> list[Problem]:
             f"There are two etcd manifests. A recovery moved one to {profile.parked}, "
             f"and the {node} runs {profile.manifest}."
         )
-        problems.append(Problem("manifest-over-fence", facts.name, summary, _choose_manifest(facts)))
+        problems.append(Problem("manifest-over-fence", facts.name, summary, _choose_manifest(facts, node, installer)))
     return problems
 
 
-def _node(facts: HostFacts) -> str:
-    return "kubelet" if is_kubeadm_pod(facts) else "node service"
-
-
-def _choose_manifest(facts: HostFacts) -> str:
+def _choose_manifest(facts: HostFacts, node: str, installer: str) -> str:
     """Return which of two manifests to remove. During a recovery, it is the one that the recovery did not move."""
     profile = facts.unit.runtime.profile
-    installer = "kubeadm command" if is_kubeadm_pod(facts) else "playbook"
     remove_new = (
         f"{installer} has probably recreated {profile.manifest} despite the fence, and etcd is running with its old data. "
-        f"Move that manifest away, and the {_node(facts)} stops etcd:\n"
+        f"Move that manifest away, and the {node} stops etcd:\n"
         f"  mv {profile.manifest} /root/"
     )
     if facts.marker is not None:

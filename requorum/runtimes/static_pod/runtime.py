@@ -12,25 +12,26 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from requorum.changes import Change, EnableEtcd, SetForce
-from requorum.diagnosis.preflight.runtime import probe_needs_all_members
 from requorum.diagnosis.preflight.start_failures import start_command
-from requorum.etcd.config import env_file
-from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import PROBE
 from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
 from requorum.facts.service import NOT_AT_BOOT
+from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import (
     FENCED,
+    Runtime,
     check_force_not_set,
     check_unit_loaded,
     config_not_read,
     format_steps,
+    numeric_user,
     unforce_steps,
 )
 from requorum.runtimes.static_pod.changes import ParkManifest, StartPod
+from requorum.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.runtimes.static_pod.problems import check_node_service, check_probe_removable, check_single_manifest
 
 _END_POD = "sleep 30 && pkill -x etcd"
@@ -39,12 +40,15 @@ since it started, but in that case it does not restart the killed pod either."""
 
 
 @dataclass(frozen=True)
-class StaticPod:
+class StaticPod(Runtime):
     """The `Runtime` for the etcd static pod of OpenShift 3.10 and 3.11."""
 
-    def parse_config(self, text: str) -> EtcdConfig:
-        """Parse the file as the pod's script does, which sources it in a shell."""
-        return env_file.parse_sourced(text)
+    name = "static-pod"
+    env_dialect = Dialect.SHELL  # the pod's script sources the file
+    unknown_version_reason = "the kubelet removes both a minute after a pod exits"
+    is_run_by_kubelet = True
+    stop_is_fence = True
+    removes_probe = True
 
     def stop(self, facts: HostFacts) -> list[Change]:
         return [ParkManifest(facts.name, facts.unit.runtime.unit)]
@@ -78,17 +82,24 @@ class StaticPod:
         """Move the manifest to where OpenShift's documentation puts a stopped pod, which does not count as a fence."""
         return [ParkManifest(facts.name, facts.unit.runtime.unit, ASIDE)] if facts.unit.fenced else []
 
+    def evidence(self, facts: HostFacts) -> str:
+        return f"its manifest is {facts.unit.runtime.manifest}"
+
+    def definition_files(self, facts: HostFacts) -> tuple[str, ...]:
+        return (facts.unit.runtime.profile.manifest,)
+
+    def container_user(self, facts: HostFacts) -> tuple[str, set[str]]:
+        pod = facts.unit.pod
+        return numeric_user(pod.manifest.user, pod.manifest.group) if pod else ("", set())
+
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         problems = [*check_unit_loaded(facts), *check_node_service(facts), *check_probe_removable(facts)]
         if facts.conf.path not in facts.unit.exec_start:
             problems.append(config_not_read(facts))
         return problems + check_force_not_set(facts)
 
-    def config_problems(self, facts: HostFacts) -> list[Problem]:
-        return []
-
     def duplicates(self, facts: HostFacts) -> list[Problem]:
-        return check_single_manifest(facts)
+        return check_single_manifest(facts, node="node service", installer="playbook")
 
     def abort_obstacles(self, facts: HostFacts) -> list[Problem]:
         profile = facts.unit.runtime.profile

@@ -24,7 +24,7 @@ from requorum.changes import (
 )
 from requorum.etcd.config import env_file
 from requorum.facts import marker as markers
-from tests.unit.builders import conf, facts, name, recovery_marker
+from tests.unit.builders import conf, facts, name, parse_conf, recovery_marker
 from tests.unit.local_shell import LocalShell, stand_in
 
 HOST = name(0)
@@ -189,7 +189,7 @@ def test_secret_next_to_an_edit_is_not_shown() -> None:
 def test_facts_after_write_and_remove() -> None:
     old = facts(0)
     text = conf(0, (0,)).text
-    assert WriteFile(HOST, env_file.PATH, text).after(old).conf == env_file.parse(text)
+    assert WriteFile(HOST, env_file.PATH, text).after(old).conf == parse_conf(text)
     marked = WriteFile(HOST, markers.PATH, recovery_marker().text()).after(old)
     assert marked.marker == recovery_marker()
     assert RemoveFile(HOST, markers.PATH).after(marked) == old

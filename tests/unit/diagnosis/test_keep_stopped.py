@@ -11,7 +11,6 @@ from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
 from requorum.facts.service import Unit
-from requorum.runtimes.registry import with_advisor
 from tests.unit.builders import (
     CRASHED,
     FIVE,
@@ -32,6 +31,7 @@ from tests.unit.builders import (
     survey,
     unit,
     unreachable,
+    with_advisor,
 )
 from tests.unit.diagnosis.messages import advice, codes, commands, starts
 

@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config import env_file
-from requorum.etcd.config.env_file import FORCE_LINES, PATH, parse, parse_sourced
+from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.etcd.config.model import ConfigError
 from requorum.runtimes.container import Container
+from tests.unit.builders import parse_conf, parse_sourced
 
 INSTALLED = """\
 ETCD_NAME=m1.example.com
@@ -60,7 +61,7 @@ FILES = {
 
 
 def test_installer_file_is_parsed() -> None:
-    conf = parse(INSTALLED)
+    conf = parse_conf(INSTALLED)
     assert (conf.name, conf.data_dir, conf.wal_dir) == ("m1.example.com", "/var/lib/etcd", "/var/lib/etcd/member/wal")
     assert conf.peer_urls == ("https://192.0.2.1:2380",)
     assert conf.client_urls == ("https://192.0.2.1:2379",)
@@ -77,13 +78,13 @@ def test_initial_cluster_of_a_lone_member_with_two_peer_urls() -> None:
     urls = ("https://192.0.2.1:2380", "https://192.0.2.1:2381")
     text = "ETCD_NAME=m1\nETCD_INITIAL_ADVERTISE_PEER_URLS=" + ",".join(urls) + "\nETCD_INITIAL_CLUSTER="
     for order in (urls, urls[::-1]):
-        conf = parse(text + ",".join(f"m1={url}" for url in order))
+        conf = parse_conf(text + ",".join(f"m1={url}" for url in order))
         assert set(conf.initial_cluster) == conf.single_member_cluster
     for list_ in (
         "m1=https://192.0.2.1:2380",
         "m1=https://192.0.2.1:2380,m1=https://192.0.2.1:2381,m2=https://192.0.2.2:2380",
     ):
-        conf = parse(text + list_)
+        conf = parse_conf(text + list_)
         assert set(conf.initial_cluster) != conf.single_member_cluster
 
 
@@ -95,24 +96,24 @@ def test_invalid_url_is_reported_with_its_line(url: str) -> None:
     for key in ("ETCD_LISTEN_PEER_URLS", "ETCD_ADVERTISE_CLIENT_URLS"):
         text = f"ETCD_NAME=m1\n{key}=https://10.0.0.10:2379,{url}\n"
         with pytest.raises(ConfigError, match=f"line 2: expected URLs such as .* in {key}, .* found '"):
-            parse(text)
-        assert parse(f"{text}{key}=unix://localhost:m1\n").name == "m1"
+            parse_conf(text)
+        assert parse_conf(f"{text}{key}=unix://localhost:m1\n").name == "m1"
 
 
 def test_quotes_are_removed_and_the_last_assignment_counts() -> None:
-    conf = parse(QUOTED)
+    conf = parse_conf(QUOTED)
     assert (conf.name, conf.data_dir) == ("again", "/var/lib/etcd")
     assert (conf.get("empty", "x"), conf.get("quotes", "x")) == ("", "")
-    assert parse("").name == "default"
+    assert parse_conf("").name == "default"
 
 
 @pytest.mark.parametrize(("written", "read"), [("/", "/"), ("//", "/"), ("", ""), ("/srv/etcd//", "/srv/etcd")])
 def test_data_directory_has_no_trailing_slash(written: str, read: str) -> None:
-    assert parse(f"ETCD_DATA_DIR={written}\n").data_dir == read
+    assert parse_conf(f"ETCD_DATA_DIR={written}\n").data_dir == read
 
 
 def test_urls_are_compared_without_spaces_and_slashes() -> None:
-    conf = parse("ETCD_INITIAL_ADVERTISE_PEER_URLS=https://a:2380/, https://b:2380\n")
+    conf = parse_conf("ETCD_INITIAL_ADVERTISE_PEER_URLS=https://a:2380/, https://b:2380\n")
     assert conf.peer_urls == ("https://a:2380", "https://b:2380")
 
 
@@ -126,19 +127,19 @@ def test_urls_are_compared_without_spaces_and_slashes() -> None:
 )
 def test_malformed_line_is_reported_with_its_number(text: str, message: str) -> None:
     with pytest.raises(ConfigError, match=message):
-        parse(text)
+        parse_conf(text)
 
 
 @pytest.mark.parametrize("which", FILES)
 def test_an_edit_changes_its_lines_and_no_other_byte(which: str) -> None:
     old = FILES[which]
     key, setting = "ETCD_INITIAL_CLUSTER", "initial-cluster"
-    new = parse(old).edited({setting: "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"})
-    assert parse(new).get(setting) == "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"
+    new = parse_conf(old).edited({setting: "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"})
+    assert parse_conf(new).get(setting) == "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"
     assert [line for line in new.splitlines(True) if key + "=" not in line] == [
         line for line in ended(old, key) if key + "=" not in line
     ]
-    assert parse(new).edited({setting: parse(new).get(setting)}) == new
+    assert parse_conf(new).edited({setting: parse_conf(new).get(setting)}) == new
 
 
 def ended(text: str, key: str) -> list[str]:
@@ -150,45 +151,45 @@ def ended(text: str, key: str) -> list[str]:
 
 
 def test_an_edit_of_the_last_line_adds_no_newline() -> None:
-    assert parse("ETCD_A=1\nETCD_B=2").edited({"b": "3"}) == "ETCD_A=1\nETCD_B=3"
+    assert parse_conf("ETCD_A=1\nETCD_B=2").edited({"b": "3"}) == "ETCD_A=1\nETCD_B=3"
 
 
 def test_an_edit_keeps_the_line_ending() -> None:
-    assert parse("ETCD_A=1\r\nETCD_B=2\r\n").edited({"a": "3"}) == "ETCD_A=3\r\nETCD_B=2\r\n"
+    assert parse_conf("ETCD_A=1\r\nETCD_B=2\r\n").edited({"a": "3"}) == "ETCD_A=3\r\nETCD_B=2\r\n"
 
 
 def test_an_edit_changes_the_effective_assignment() -> None:
-    assert parse("ETCD_A=1\n#ETCD_A=0\nETCD_A=2\n").edited({"a": "3"}) == "ETCD_A=1\n#ETCD_A=0\nETCD_A=3\n"
+    assert parse_conf("ETCD_A=1\n#ETCD_A=0\nETCD_A=2\n").edited({"a": "3"}) == "ETCD_A=1\n#ETCD_A=0\nETCD_A=3\n"
 
 
 def test_an_edit_keeps_the_quotes() -> None:
-    assert parse('ETCD_A="1"\n').edited({"a": "2"}) == 'ETCD_A="2"\n'
+    assert parse_conf('ETCD_A="1"\n').edited({"a": "2"}) == 'ETCD_A="2"\n'
 
 
 def test_a_missing_variable_is_appended() -> None:
-    assert parse("ETCD_A=1").edited({"b": "2", "c": "3"}) == "ETCD_A=1\nETCD_B=2\nETCD_C=3\n"
-    assert parse("").edited({"b": "2"}) == "ETCD_B=2\n"
+    assert parse_conf("ETCD_A=1").edited({"b": "2", "c": "3"}) == "ETCD_A=1\nETCD_B=2\nETCD_C=3\n"
+    assert parse_conf("").edited({"b": "2"}) == "ETCD_B=2\n"
 
 
 @pytest.mark.parametrize("value", ["a b", 'a"', "$(id)", "a\nETCD_B=1", "a\n", "a;b", "é", "a\\"])
 def test_a_value_that_would_need_quotes_is_refused(value: str) -> None:
     with pytest.raises(ConfigError, match="cannot be written without quotes"):
-        parse("ETCD_A=1\n").edited({"a": value})
+        parse_conf("ETCD_A=1\n").edited({"a": value})
 
 
 def test_bash_and_the_parser_agree_on_edited_values(tmp_path: Path) -> None:
     """The static pod sources the file in a shell."""
     path = tmp_path / "etcd.conf"
-    path.write_text(parse(INSTALLED).edited({"initial-cluster": "a=https://[::1]:2380,b=https://x:1"}))
+    path.write_text(parse_conf(INSTALLED).edited({"initial-cluster": "a=https://[::1]:2380,b=https://x:1"}))
     output = subprocess.run(
         ["bash", "-c", f". {path}; printf %s $ETCD_INITIAL_CLUSTER"], capture_output=True, check=True, text=True
     )
-    assert output.stdout == env_file.parse(path.read_text()).get("initial-cluster")
+    assert output.stdout == parse_conf(path.read_text()).get("initial-cluster")
 
 
 def test_value_that_is_not_utf8_is_escaped() -> None:
     """systemd and Docker reject such a value, but it must not make a command fail."""
-    assert parse("ETCD_NAME=caf\udce9\n").name == r"caf\xe9"
+    assert parse_conf("ETCD_NAME=caf\udce9\n").name == r"caf\xe9"
 
 
 SOURCED = {
@@ -235,19 +236,19 @@ def test_sourced_file_is_read_as_the_shell_does_or_refused(text: str, refused: s
 @pytest.mark.parametrize("comment", ["# c \\\n", "; c \\\n", "# c \\\\\\\n"])
 def test_an_assignment_that_depends_on_the_systemd_version_is_refused(comment: str) -> None:
     with pytest.raises(ConfigError, match=r"line 2: the comment ends in a backslash.* ETCD_X "):
-        parse(f"ETCD_X=/a\n{comment}ETCD_X=/b\n")
+        parse_conf(f"ETCD_X=/a\n{comment}ETCD_X=/b\n")
 
 
 @pytest.mark.parametrize(
     "between", ["# c \\\\\n", "# c \\ \n", "# c \\\r\n", "# c \\\n\n", "# c \\\n# d\n", "# c \\\nETCD_X=/c\n"]
 )
 def test_a_backslash_in_a_comment_that_hides_nothing_is_accepted(between: str) -> None:
-    assert parse(f"ETCD_X=/a\n{between}ETCD_X=/b\n").environment == {"ETCD_X": "/b"}
+    assert parse_conf(f"ETCD_X=/a\n{between}ETCD_X=/b\n").environment == {"ETCD_X": "/b"}
 
 
 def test_a_comment_ends_with_its_line_for_a_shell_and_for_docker() -> None:
     text = "ETCD_X=/a\n# c \\\nETCD_X=/b\n"
-    assert parse_sourced(text).environment == Container().parse_config(text).environment == {"ETCD_X": "/b"}
+    assert parse_sourced(text).environment == parse_conf(text, Container.env_dialect).environment == {"ETCD_X": "/b"}
 
 
 def test_a_new_assignment_is_not_appended_to_a_continued_comment() -> None:

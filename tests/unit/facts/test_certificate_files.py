@@ -10,12 +10,11 @@ from pathlib import Path
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import PATH
 from requorum.facts import certificate_requests, certificates
 from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.certificates import RENAME_CA_SETTINGS
-from tests.unit.builders import conf, name
+from tests.unit.builders import conf, name, parse_conf
 from tests.unit.local_shell import LocalShell
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files
 
@@ -118,7 +117,7 @@ def test_deprecated_ca_setting_is_replaced(tmp_path: Path) -> None:
     file.write_text("ETCD_NAME=m0\nETCD_CA_FILE=/a.crt\n#ETCD_CA_FILE=\nETCD_PEER_CA_FILE=/b.crt\n")
     for _ in range(2):
         assert LocalShell().run(RENAME_CA_SETTINGS.replace(PATH, str(file)), seconds=10).exit == 0
-    assert env_file.parse(file.read_text()).environment == {
+    assert parse_conf(file.read_text()).environment == {
         "ETCD_NAME": "m0",
         "ETCD_TRUSTED_CA_FILE": "/a.crt",
         "ETCD_CLIENT_CERT_AUTH": "true",
@@ -188,7 +187,7 @@ def test_replaced_and_expired_ca_is_not_reported() -> None:
 def test_auto_tls_needs_no_certificate_files() -> None:
     def codes(text: str) -> list[str]:
         urls = "ETCD_ADVERTISE_CLIENT_URLS=https://a:2379\nETCD_INITIAL_ADVERTISE_PEER_URLS=https://a:2380\n"
-        return [problem.code for problem in certificates.Certificates(()).problems(env_file.parse(urls + text), NOW)]
+        return [problem.code for problem in certificates.Certificates(()).problems(parse_conf(urls + text), NOW)]
 
     assert codes("ETCD_AUTO_TLS=true\nETCD_PEER_AUTO_TLS=true\n") == []
     assert codes("ETCD_PEER_AUTO_TLS=true\n") == ["certificate-setting-missing"]

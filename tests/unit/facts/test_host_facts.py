@@ -20,6 +20,7 @@ from requorum.facts.api import Api
 from requorum.facts.host import commands
 from requorum.facts.service import FENCE, Unit
 from requorum.runtimes.registry import parse_unit
+from tests.unit.builders import parse_conf
 
 RECORDED = Path(__file__).parent / "recorded"
 STATES = ("healthy", "stopped", "masked", "fenced", "emptied", "deaf")
@@ -252,7 +253,7 @@ def test_healthy_member_responds() -> None:
         (),
         found.members.cluster_id,
     )
-    own = found.members.of(env_file.parse(printed("healthy", "conf")).peer_urls)
+    own = found.members.of(parse_conf(printed("healthy", "conf")).peer_urls)
     assert own is not None
     assert own.id == found.status.member_id
 
@@ -303,7 +304,7 @@ def test_the_last_line_of_the_error_is_kept() -> None:
     )
 
 
-CONF = env_file.parse(printed("healthy", "conf"))
+CONF = parse_conf(printed("healthy", "conf"))
 FOUND = certificates.parse(printed("healthy", "certificates"))
 NOW = datetime.fromtimestamp(machine.parse(printed("healthy", "machine")).clock, timezone.utc)
 
@@ -330,7 +331,7 @@ def test_no_private_key_leaves_its_host() -> None:
     ],
 )
 def test_expired_or_misnamed_certificate_is_reported(edit: dict[str, str], days: int, expected: str) -> None:
-    conf = env_file.parse(CONF.edited(edit))
+    conf = parse_conf(CONF.edited(edit))
     assert any(expected in problem.summary for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
 
 

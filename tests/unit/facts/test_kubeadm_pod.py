@@ -10,7 +10,6 @@ import pytest
 
 from requorum.changes.backup import CopyConfiguration
 from requorum.changes.base import Change
-from requorum.changes.config import set_force
 from requorum.changes.rollback import RestoreFile
 from requorum.changes.settings import EditSettings
 from requorum.etcd.config.manifest import with_force
@@ -20,7 +19,9 @@ from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import KUBELET, LOG, TOOL, RuntimeFacts
 from requorum.facts.service import Unit
 from requorum.runtimes.registry import parse_unit
+from requorum.runtimes.static_pod.kubelet import set_force
 from tests.unit import builders as b
+from tests.unit.builders import with_advisor
 from tests.unit.etcd.units import unit
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.facts.test_discovery import MEMBER, SYSTEM, error_on, found_on
@@ -155,7 +156,7 @@ def test_whose_force_it_is(host: FakeSystemdHost, text: str, expected: tuple[boo
 
 def test_forced_process_is_requorums_only_with_a_marker_on_kubeadm() -> None:
     forced = (replace(b.process(), argv=("etcd", "--force-new-cluster")),)
-    pod = replace(pod_unit(), runtime=RuntimeFacts("static-pod", KUBELET, profile=KUBEADM))
+    pod = with_advisor(replace(pod_unit(), runtime=RuntimeFacts("static-pod", KUBELET, profile=KUBEADM)))
     marked = replace(b.facts(0, unit=pod), processes=forced, marker=b.recovery_marker())
     assert marked.manually_forced == ()
     assert replace(marked, marker=None).manually_forced == replace(marked, unit=pod_unit()).manually_forced == forced

@@ -13,14 +13,24 @@ import pytest
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.survey.surveyor import Surveyor
-from requorum.etcd.config import env_file
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.open_files import OpenFile
 from requorum.facts.runtime import MANIFEST
 from requorum.runtimes.registry import parse_unit
-from tests.unit.builders import conf, data, emptied, healthy, inventory, name, process, stopped, survey
+from tests.unit.builders import (
+    conf,
+    data,
+    emptied,
+    healthy,
+    inventory,
+    name,
+    parse_conf,
+    process,
+    stopped,
+    survey,
+)
 from tests.unit.engine.survey.test_survey_batches import SAMPLE, Counted, deaf, printed
 from tests.unit.facts.test_runtime_parsing import RUN, TEXTS, of_pod, of_unit
 
@@ -108,12 +118,12 @@ def test_data_that_only_etcd_sees_is_not_reported_as_gone(tmp_path: Path, kind: 
     ],
 )  # fmt: skip
 def test_host_directory_is_resolved(runs: str, there: str) -> None:
-    read = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd/\n")
+    read = parse_conf("ETCD_DATA_DIR=/var/lib/etcd/\n")
     assert list(remapped_directories(read, parse_unit(runs).volumes)) == ([(there, "/var/lib/etcd")] if there else [])
 
 
 def test_separate_wal_directory_in_a_volume() -> None:
-    read = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd\nETCD_WAL_DIR=/fast/wal\n")
+    read = parse_conf("ETCD_DATA_DIR=/var/lib/etcd\nETCD_WAL_DIR=/fast/wal\n")
     found = parse_unit(by_container(f"{AS_INSTALLED} -v /srv/nvme:/fast"))
     assert list(remapped_directories(read, found.volumes)) == [("/srv/nvme/wal", "/fast/wal")]
 
@@ -121,7 +131,7 @@ def test_separate_wal_directory_in_a_volume() -> None:
 @pytest.mark.parametrize("inner", ["member", "member/wal", "member/snap"])
 def test_volume_inside_the_data_directory(inner: str) -> None:
     """The host's directory at that path is empty, so the member would look emptied."""
-    read, place = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd/\n"), f"/var/lib/etcd/{inner}"
+    read, place = parse_conf("ETCD_DATA_DIR=/var/lib/etcd/\n"), f"/var/lib/etcd/{inner}"
     for source, found in (("/srv/fast", [("/srv/fast", place)]), (place, [])):
         runs = by_container(f"{AS_INSTALLED} -v {source}:{place} -v /srv/b:/var/lib/etcd/backups")
         assert list(remapped_directories(read, parse_unit(runs).volumes)) == found

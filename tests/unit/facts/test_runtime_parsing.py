@@ -17,6 +17,7 @@ from requorum.facts import pod as pod_facts
 from requorum.facts.manifest import ManifestError
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts, docker_run
 from requorum.runtimes.registry import parse_unit
+from tests.unit.builders import facts, parse_conf
 
 HOSTS = [Host(n, f"master-{n}.example.com", f"master-{n}", f"10.0.0.{10 + n}", f"m{n}") for n in (0, 1)]
 TEXTS = [pods.etcd_manifest(host) for host in HOSTS]
@@ -54,7 +55,7 @@ def test_container_run_by_a_unit() -> None:
     )  # fmt: skip
     assert runtime.fence == "/etc/systemd/system/etcd_container.service.d/requorum-fence.conf"
     assert found.overriding_flags == (), "options before the image are Docker's"
-    assert "etcd_container.service runs a container" in runtime.why
+    assert "etcd_container.service runs a container" in found.advisor.evidence(facts(0, unit=found))
 
 
 def test_container_run_by_etcd_service() -> None:
@@ -211,20 +212,20 @@ CONF = "ETCD_NAME=a\nETCD_DATA_DIR=/var/lib/etcd/\n"
 
 def test_requorums_force_lines_are_stripped() -> None:
     """Edits, and the comparison of an abort, use the text without them."""
-    forced, plain = env_file.parse(FORCE_LINES + CONF), env_file.parse(CONF)
+    forced, plain = parse_conf(FORCE_LINES + CONF), parse_conf(CONF)
     assert (forced.forced, plain.forced) == (True, False)
     assert (forced.text, forced.sha256, forced.environment) == (plain.text, plain.sha256, plain.environment)
 
 
 @pytest.mark.parametrize("text", [CONF + FORCE_LINES, f"ETCD_FORCE_NEW_CLUSTER=true\n{CONF}", f"\n{FORCE_LINES}{CONF}"])
 def test_other_force_lines_are_not_requorums(text: str) -> None:
-    found = env_file.parse(text)
+    found = parse_conf(text)
     assert (found.forced, found.get("force-new-cluster")) == (False, "true")
 
 
 def test_quotes_and_spaces_that_docker_keeps_are_reported() -> None:
     text = 'A="x"\nB=y\nC=\'z\'\nA=x\n#D="w"\nE=v \nF= u\r\n'
-    found = env_file.quoted_assignments(env_file.parse(text, by_systemd=False))
+    found = env_file.quoted_assignments(parse_conf(text, env_file.Dialect.DOCKER))
     assert [one[1:] for one in found] == [(3, "C='z'"), (6, "E=v "), (7, "F= u")]
 
 
@@ -246,7 +247,7 @@ def test_fence_of_each_runtime() -> None:
 
 
 def test_evidence_for_a_service() -> None:
-    assert "neither" in RuntimeFacts().why
+    assert "neither" in facts(0).advisor.evidence(facts(0))
 
 
 def test_manifest_that_is_not_utf8_is_refused_with_its_line() -> None:

@@ -46,6 +46,7 @@ from tests.unit.builders import (
     members,
     name,
     node,
+    parse_conf,
     peer,
     process,
     recovery_marker,
@@ -154,7 +155,7 @@ def value(changes: list[Change], key: str) -> str:
     assert isinstance(change, WriteFile)
     assert change.path == env_file.PATH
     assert change.before is not None
-    return env_file.parse(change.content).get(key)
+    return parse_conf(change.content).get(key)
 
 
 def test_the_survivor_lists_only_itself() -> None:

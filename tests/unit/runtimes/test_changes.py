@@ -22,7 +22,7 @@ from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.snapshot import FALLBACK, RemoveSnapshotByOc, SaveSnapshotByOc
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
-from tests.unit.builders import conf, data, facts, machine, members, name, unit
+from tests.unit.builders import conf, data, facts, machine, members, name, parse_sourced, unit
 from tests.unit.local_shell import LocalShell, Said, stand_in, variables_of
 from tests.unit.pods import POD, pod_unit
 
@@ -394,11 +394,11 @@ def test_simulated_edit_removes_the_probe() -> None:
 @pytest.mark.parametrize("line", ["ETCD_FORCE_NEW_CLUSTER=false\n", "\texport ETCD_FORCE_NEW_CLUSTER='false' # never"])
 def test_an_explicit_false_is_suspended_while_etcd_is_forced(host: Rooted, line: str) -> None:
     text = f"{TEXT}\n{line}"
-    path, pod = host.put(CONF, text), facts(0, unit=pod_unit(), conf=env_file.parse_sourced(text))
+    path, pod = host.put(CONF, text), facts(0, unit=pod_unit(), conf=parse_sourced(text))
     assert pod.unit.advisor.obstacles(pod) == []
     assert SetForce(HOST, present=True).do(host)
     assert path.read_text() == env_file.with_force(text)
     assert host.run(f". {CONF}; echo $ETCD_FORCE_NEW_CLUSTER", seconds=5).stdout == "true\n"
-    assert env_file.parse_sourced(path.read_text()) == replace(pod.conf, forced=True)
+    assert parse_sourced(path.read_text()) == replace(pod.conf, forced=True)
     assert SetForce(HOST, present=False).do(host)
     assert path.read_text() == text

@@ -21,7 +21,7 @@ from requorum.changes import (
 )
 from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
 from requorum.diagnosis.preflight.hosts import check_host
-from requorum.diagnosis.preflight.runtime import probe_needs_all_members, runtime_conflicts, runtime_obstacles
+from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles
 from requorum.diagnosis.preflight.start_failures import down_reasons, start_command
 from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
@@ -40,6 +40,7 @@ from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
 from requorum.runtimes.static_pod import probe as pod_probe
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
+from requorum.runtimes.static_pod.probe import probe_needs_all_members
 from tests.unit.builders import (
     STOPPED,
     conf,
@@ -52,6 +53,7 @@ from tests.unit.builders import (
     machine,
     members,
     name,
+    parse_sourced,
     process,
     recovery_marker,
     survey,
@@ -271,7 +273,7 @@ def test_each_runtime_passes_the_preflight_check(host: HostFacts) -> None:
         (facts(0, unit=replace(container_unit(), exec_start="docker run I")),
          "etcd.conf.\nRequorum found no other settings", "config-not-read"),
         (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8, has quotes", "config-quoted-value"),
-        (facts(0, unit=pod_unit(), conf=env_file.parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")), "sets ETCD_FORCE_NEW_CLUSTER.", "config-sets-force"),
+        (facts(0, unit=pod_unit(), conf=parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")), "sets ETCD_FORCE_NEW_CLUSTER.", "config-sets-force"),
     ],
 )  # fmt: skip
 def test_runtime_obstacle_is_reported(host: HostFacts, expected: str, code: str) -> None:

@@ -20,12 +20,22 @@ from requorum.diagnosis.preflight.certificates import (
 from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
-from requorum.etcd.config import env_file
 from requorum.facts import ca
 from requorum.facts.ca import Ca
 from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.host import HostFacts
-from tests.unit.builders import conf, emptied, facts, inventory, machine, name, names, survey, unreachable
+from tests.unit.builders import (
+    conf,
+    emptied,
+    facts,
+    inventory,
+    machine,
+    name,
+    names,
+    parse_conf,
+    survey,
+    unreachable,
+)
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files, public
 
 WHERE = {0: "10.0.0.10", 1: "10.0.0.11", 2: "10.0.0.12"}
@@ -104,7 +114,7 @@ def test_member_name_supplies_the_domain() -> None:
     wanted = replace(wanted, etcd=replace(wanted.etcd, hosts=hosts))
 
     def named(member: str) -> CertificateOrder:
-        here = env_file.parse(f"{NEW.conf.text}ETCD_NAME={member}\n")
+        here = parse_conf(f"{NEW.conf.text}ETCD_NAME={member}\n")
         short = replace(NEW, name="etcd-2", machine=machine(2, hostname="etcd-2"), conf=here)
         (order,) = certificate_orders(
             wanted, {"etcd-0": replace(SURVIVOR, name="etcd-0"), "etcd-2": short}, "etcd-0", ["etcd-2"], {}

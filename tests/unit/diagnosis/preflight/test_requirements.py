@@ -15,7 +15,7 @@ from requorum import operations
 from requorum.changes.data_dir import GiveDirectory
 from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, database_bytes
 from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
-from requorum.diagnosis.preflight.requirements import check_sandbox, owner_of
+from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.restore.versions import check_restore_tool, restore_tool_version
 from requorum.facts import manifest, requirements, shell
 from requorum.facts.certificates import CertificateFile, Certificates
@@ -87,7 +87,7 @@ def test_a_containers_user_gets_only_a_directory_of_root(directory_owner: int, e
     text = POD.manifest.text.replace("\nspec:\n", "\nspec:\n  securityContext: {runAsUser: 1001}\n")
     container = replace(container_unit(), exec_start="/usr/bin/docker run --user 1001:0 IMAGE")
     for unit in (container, pod_unit(pod=Pod(manifest.parse(text, "etcd.yaml")))):
-        assert owner_of(replace(host, unit=unit)) == expected
+        assert unit.advisor.owner(replace(host, unit=unit)) == expected
     assert operations.etcd.give_directories(replace(host, unit=container_unit())) == []
 
 

@@ -34,6 +34,7 @@ from tests.unit.builders import (
     stopped,
     survey,
     unreachable,
+    with_advisor,
 )
 from tests.unit.pods import pod_unit
 
@@ -85,7 +86,10 @@ def test_a_process_without_the_flag_is_not_restarted(tmp_path: Path) -> None:
     "survivor",
     [
         pytest.param(replace(SURVIVOR, machine=machine(0, etcd_version="3.2.26")), id="no learners"),
-        pytest.param(replace(SURVIVOR, unit=replace(SURVIVOR.unit, runtime=RuntimeFacts("container"))), id="container"),
+        pytest.param(
+            replace(SURVIVOR, unit=with_advisor(replace(SURVIVOR.unit, runtime=RuntimeFacts("container")))),
+            id="container",
+        ),
         pytest.param(replace(SURVIVOR, unit=pod_unit()), id="pod"),
         pytest.param(WRAPPED, id="wrapper"),
         pytest.param(replace(SURVIVOR, clients={"openshift": Fake(role="masters", in_use=True)}), id="masters"),

@@ -15,7 +15,6 @@ from requorum.changes import WriteFile
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError, foreign_urls
-from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import FactName, HostFacts, UnreachableHost
@@ -31,6 +30,7 @@ from tests.unit.builders import (
     leaderless,
     machine,
     name,
+    parse_conf,
     peer,
     process,
     survey,
@@ -216,7 +216,7 @@ def test_latin_1_comment_does_not_prevent_editing_the_config(tmp_path: Path) -> 
 
 def test_malformed_initial_cluster_is_refused_with_its_line() -> None:
     """A member that cannot be probed may still be running."""
-    read = env_file.parse("# ours\nETCD_INITIAL_CLUSTER=a=https://10.0.0.1:2380 b=https://10.0.0.2:2380\n")
+    read = parse_conf("# ours\nETCD_INITIAL_CLUSTER=a=https://10.0.0.1:2380 b=https://10.0.0.2:2380\n")
     with pytest.raises(UnexpectedOutputError, match=r"NAME=URL pairs in ETCD_INITIAL_CLUSTER in .*etcd\.conf, line 2"):
         foreign_urls([facts(0, conf=read)])
 

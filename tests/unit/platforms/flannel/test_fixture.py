@@ -18,7 +18,16 @@ from requorum.platforms.flannel import fixture
 from requorum.platforms.flannel.changes import RestartFlannel
 from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, PROCESS, SERVED, UNKNOWN, Flannel, Lease
 from requorum.platforms.flannel.platform import FlannelPlatform
-from tests.unit.builders import healthy, inventory, leaderless, name, names, survey, unreachable
+from tests.unit.builders import (
+    healthy,
+    inventory,
+    leaderless,
+    name,
+    names,
+    survey,
+    unreachable,
+    with_advisor,
+)
 from tests.unit.diagnosis.restore.test_restore import ALL, RECOVERY, marker_of
 from tests.unit.platforms.flannel.test_operations import MINE, OTHER, conf, on, text
 
@@ -67,7 +76,7 @@ def test_docker_deadlock_on_the_survivor_is_reported_before_any_change(
 ) -> None:
     """Otherwise etcd's failure to start would only show after the forced start."""
     here = with_clients(leaderless(0), Flannel(conf(text(0, 1, 2)), active=active, holds_docker=True))
-    here = replace(here, unit=replace(here.unit, runtime=RuntimeFacts(kind)))
+    here = replace(here, unit=with_advisor(replace(here.unit, runtime=RuntimeFacts(kind))))
     flannels, client = fixtures(tmp_path, here, unreachable(1), unreachable(2), lost=(1, 2))
     assert [problem.code for problem in flannels.problems(client)] == ["flannel-docker-deadlock"] * waits
 

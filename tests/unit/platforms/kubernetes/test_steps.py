@@ -34,6 +34,7 @@ from tests.unit.builders import (
     recovery_marker,
     survey,
     unreachable,
+    with_advisor,
 )
 from tests.unit.diagnosis.test_client_hosts import LOST, M0, M1, THREE, client_machine, run_on
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK, manifest_text
@@ -92,7 +93,10 @@ def test_kubelet_of_an_emptied_pod_is_not_restarted_before_the_fence(tmp_path: P
     plan = Plan(tmp_path, map(stacked, (leaderless(0), emptied(1), emptied(2))))
     pods = {name(n): plan.run.reached[name(n)] for n in (0, 1)}  # the third host's etcd is a service
     pod = RuntimeFacts("static-pod")
-    plan.run.survey = {**plan.run.survey, **{n: replace(f, unit=replace(f.unit, runtime=pod)) for n, f in pods.items()}}
+    plan.run.survey = {
+        **plan.run.survey,
+        **{n: replace(f, unit=with_advisor(replace(f.unit, runtime=pod))) for n, f in pods.items()},
+    }
     assert (plan.plane.to_stop_first, plan.plane.to_stop_after_fence) == ([*names(0, 2)], [name(1)])
 
 
