@@ -1,17 +1,17 @@
-"""Read a systemd unit file or drop-in as systemd does, and replace one word of it.
+"""Read a systemd unit file or drop-in as systemd does.
 
 A value passes through three stages: splitting into words, `%` specifiers, and in a command `$` variables.
-`Word.value` is the result of the first stage.
+`Word.value` is the result of the first stage. `etcd.config.systemd` has the other two.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
-from requorum.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
+from requorum.parsing.words import Word, WordBuilder, line_at
 
 _BLANKS = " \t\r\n"
 _LINE = re.compile(r"([^\r\n]*)(?:\r\n|\n\r|\r|\n|\Z)")
@@ -26,7 +26,7 @@ _COMMENTS_CHANGED = 240
 
 
 class UnitFileError(ValueError):
-    """The file contains something that Requorum cannot read or write safely."""
+    """The file contains something that Requorum cannot read safely."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,60 +128,10 @@ def commands(directive: Directive) -> tuple[Command, ...]:
     return tuple(found)
 
 
-def expand_specifiers(value: str, specifiers: Mapping[str, str]) -> str:
-    """Replace `%%` and specifiers such as `%H`, which are given by their letter. Raises KeyError for another letter."""
-    return re.sub(r"%([%A-Za-z0-9])", lambda found: "%" if found[1] == "%" else specifiers[found[1]], value)
-
-
-def expand_variables(argument: str, variables: Mapping[str, str]) -> list[str]:
-    """Return the arguments that one word of a command becomes. Only a word that is just `$NAME` is split."""
-    if argument.startswith("$") and argument[1:2] not in ("{", "$"):
-        return [word.value for word in split_variable(variables.get(argument[1:], ""))]
-    return [re.sub(r"\$\$|\$\{([^}:]*)\}", lambda m: "$" if m[1] is None else variables.get(m[1], ""), argument)]
-
-
 def split_variable(value: str) -> tuple[Word, ...]:
     """Return the words that `$NAME` becomes in a command. Their offsets are in `value`."""
     whole = Word(value, 0, len(value), 1, tuple((at, at + 1) for at in range(len(value))))
     return tuple(word for word, _, _ in _split(whole, has_c_escapes=False))
-
-
-def escape(value: str, *, is_command: bool) -> str:
-    """Return a value with `%`, and in a command also `$`, doubled so that systemd does not expand them."""
-    value = value.replace("%", "%%")
-    return value.replace("$", "$$") if is_command else value
-
-
-def quote(value: str) -> str:
-    """Return the text of a word with this value. The quotes surround the whole word, as old versions require."""
-    if value and PLAIN.fullmatch(value):
-        return value
-    escaped = re.sub(r'(["\\])', r"\\\1", value)
-    return '"' + re.sub(r"[\x01-\x1f\x7f]", lambda found: f"\\x{ord(found[0]):02x}", escaped) + '"'
-
-
-def replace_word(text: str, path: str, word: Word, value: str) -> str:
-    """Return the text with one argument or one word of `Environment=` changed, and every other byte kept.
-
-    `value` takes the place of `word.value`, so pass literal text through `escape`. The offsets of later words change:
-    replace several words from the last to the first. Raises UnitFileError if another word would change too.
-    """
-    expected = [(name, value if one.start == word.start else one.value) for name, one in _all_words(text, path)]
-    is_simple = PLAIN.fullmatch(value) or text[word.start] in "'\""
-    candidates = [splice(text, word, value)] if is_simple and "\\" not in value else []
-    for candidate in (*candidates, text[: word.start] + quote(value) + text[word.end :]):
-        try:
-            if [(name, one.value) for name, one in _all_words(candidate, path)] == expected:
-                return candidate
-        except UnitFileError:
-            continue
-    raise UnitFileError(f"{path}, line {word.line}: the value cannot be replaced without changing another one.")
-
-
-def _all_words(text: str, path: str) -> Iterator[tuple[tuple[str, bool], Word]]:
-    for one in directives(text, path, _COMMENTS_CHANGED):
-        for word, is_closed, _ in _split(one):
-            yield (one.name, is_closed), word
 
 
 def _logical_lines(text: str) -> Iterator[tuple[Word, bool]]:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import random
+import re
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from requorum.parsing import unit_file
-from requorum.parsing.unit_file import UnitFileError, commands, directives, effective, environment, replace_word
+from requorum.etcd.config.command import Files
+from requorum.etcd.config.systemd import Service
+from requorum.etcd.config.traced import plain
+from requorum.etcd.config.unit import UnitSource
+from requorum.parsing.unit_file import UnitFileError, commands, directives, effective, environment
 from requorum.parsing.words import Word
 from tests.unit.parsing import real_systemd
 
@@ -70,14 +74,23 @@ def words_of(text: str) -> tuple[list[Word], list[list[Word]]]:
     )
 
 
-def read(text: str, changed: Word | None = None, value: str = "") -> tuple[dict[str, str], list[list[str]]]:
-    """Return the variables and command lines, as they would be if one word had another value."""
+def read(text: str) -> tuple[dict[str, str], list[list[str]]]:
+    """Return the variables and command lines. The only specifier in the random units is `%%`."""
 
     def expanded(word: Word) -> str:
-        return value if word == changed else unit_file.expand_specifiers(word.value, {})
+        return word.value.replace("%%", "%")
 
     variables, lines = words_of(text)
     return dict(expanded(word).split("=", 1) for word in variables), [[*map(expanded, line)] for line in lines]
+
+
+def arguments_of(lines: str) -> list[str]:
+    [command] = Service(["u"], {"%": "%", "n": "u"}, Files({"u": HEAD + lines})).commands()
+    return [plain(word) for word in command.words[1:]]
+
+
+def with_name(text: str, name: str) -> str:
+    return UnitSource("etcd.service", ("/u",)).edit({"/u": text}, {"name": name})["/u"]
 
 
 @pytest.fixture(scope="module")
@@ -99,22 +112,31 @@ def test_random_unit_is_read_as_systemd_reads_it(units: list[str], tmp_path: Pat
         assert read(text) == real, repr(text.removeprefix(HEAD))
 
 
-def test_random_edit_changes_that_word_only(units: list[str], tmp_path: Path) -> None:
-    chance, edits = random.Random(1), {}
-    for text in units:
-        variables, lines = words_of(text)
-        if words := [*variables, *(word for line in lines for word in line[1:])]:
-            word = chance.choice(words)
-            value = (word.value.partition("=")[0] + "=" if word in variables else "-") + random_value(
-                chance, [*PIECES, "\\", "%n"]
-            )
-            new = replace_word(text, "u", word, unit_file.escape(value, is_command=False))
-            assert new.startswith(text[: word.start])
-            assert new.endswith(text[word.end :])
-            edits[new] = read(text, word, value)
-    assert len(edits) > 200
-    for (new, expected), real in zip(edits.items(), real_systemd.load_units(tmp_path, [*edits]), strict=True):
-        assert real == expected, repr(new.removeprefix(HEAD))
+def test_random_edit_changes_that_setting_only(tmp_path: Path) -> None:
+    chance, program = random.Random(1), tmp_path / "etcd"
+    program.symlink_to("/bin/true")
+
+    def word(name: str, value: str) -> str:
+        quote = chance.choice(["", "'", '"'])
+        return chance.choice([quote + name, name + quote]) + value + quote + chance.choice(GAPS)
+
+    def other(name: str) -> str:
+        return word(name, random_value(chance, ["x", "é", "=", "#", "\\\\", '\\"', "\\s", "\\x41", "%%"]))
+
+    texts, names = [], []
+    for _ in range(250):
+        old = chance.choice(["old", "o\\x6cd", "\\157ld", "ol\\x64"])
+        variable, flag = chance.choice([(word("ETCD_NAME=", old), ""), ("", word("--name=", old))])
+        texts.append(
+            f"{HEAD}Environment={other('A=')}{variable}{other('B=')}\n\n"
+            f"ExecStart={program} {other('--cors=')}{flag}{other('--log-level=')}\n"
+        )
+        names.append(chance.choice(["o", "old", "n"]) + random_value(chance, ["d", "=", ",", "%n", "%", "[::1]", "@"]))
+    before = real_systemd.load_units(tmp_path, texts)
+    after = real_systemd.load_units(tmp_path, list(map(with_name, texts, names)))
+    for text, name, old, new in zip(texts, names, before, after, strict=True):
+        assert repr(old).count("old'") == 1, text
+        assert repr(new) == repr(old).replace("old'", f"{name}'"), (text, name)
 
 
 def test_random_variable_is_expanded_as_systemd_expands_it() -> None:
@@ -123,7 +145,8 @@ def test_random_variable_is_expanded_as_systemd_expands_it() -> None:
         argument = random_value(chance, ["$A", "$A", "${A}", "${B}", "$$", "x", "$", " "])
         variables = {"A": random_value(chance, PIECES) + random_value(chance, PIECES)}
         expected = real_systemd.expand_variables(argument, variables)
-        assert unit_file.expand_variables(argument, variables) == expected, (argument, variables)
+        escaped = re.sub(r'["\\]', r"\\\g<0>", variables["A"]).replace("%", "%%")
+        assert arguments_of(f'Environment="A={escaped}"\nExecStart=/a "{argument}"') == expected, (argument, variables)
 
 
 def test_prefixes_and_lines() -> None:
@@ -144,13 +167,11 @@ def test_drop_in_resets_the_list() -> None:
 
 def test_edit_keeps_the_line_breaks_of_a_quoted_word() -> None:
     text = "[Service]\nExecStart=/bin/sh -c 'exec etcd \\\n  --name a \\\n  --debug'\n"
-    script = commands(directives(text, "u")[0])[0].arguments[1]
-    assert replace_word(text, "u", script, script.value.replace("name a", "name b")) == text.replace("name a", "name b")
+    assert with_name(text, "b") == text.replace("name a", "name b")
 
 
-def test_literal_value_survives_expansion() -> None:
-    escaped = unit_file.escape("a%n${B}", is_command=True)
-    assert unit_file.expand_variables(unit_file.expand_specifiers(escaped, {"n": "x"}), {"B": "y"}) == ["a%n${B}"]
+def test_doubled_signs_are_not_expanded() -> None:
+    assert arguments_of("Environment=B=y\nExecStart=/a %%n$${B} %n${B}") == ["%n${B}", "uy"]
 
 
 @pytest.mark.parametrize(
