@@ -1,20 +1,30 @@
 """The `requorum` command.
 
-Each subcommand is a module with `add_parser(subparsers) -> None` and `run(args) -> int`, named in `COMMANDS`. These modules
+Each subcommand has a module with `add_parser(subparsers, name)` and `run(args) -> int`, named in `COMMANDS`. These modules
 are imported for `--help`, so they import anything slow inside `run`.
 """
 
 from __future__ import annotations
 
-import importlib
 import sys
 from collections.abc import Sequence
 
 from requorum import __version__, bundle, invocation
+from requorum.cli import backup, completion, init, pytest_run, report, verify
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
-COMMANDS = ("init", "check", "backup", "plan", "recover", "abort", "verify", "report", "completion")
-"""The subcommands, in the order of the help. Each has a module of the same name in this package."""
+COMMANDS = {
+    "init": init,
+    "check": pytest_run,
+    "backup": backup,
+    "plan": pytest_run,
+    "recover": pytest_run,
+    "abort": pytest_run,
+    "verify": verify,
+    "report": report,
+    "completion": completion,
+}
+"""The module of each subcommand, in the order of the help."""
 
 _EPILOG = f"""\
 examples:
@@ -36,9 +46,8 @@ def build_parser() -> Parser:
     parser = Parser(prog="requorum", description="Recover an etcd cluster that has lost quorum.", epilog=_EPILOG)
     parser.add_argument("--version", action="version", version=f"requorum {__version__}")
     subparsers = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
-    for name in COMMANDS:
-        module = importlib.import_module(f"{__name__}.{name}")
-        module.add_parser(subparsers)
+    for name, module in COMMANDS.items():
+        module.add_parser(subparsers, name)
         subparser = subparsers.choices[name]
         subparser.set_defaults(run=module.run, parser=subparser, root_parser=parser)
     return parser

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from requorum import invocation
-from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Subparsers
+from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Subparsers, path_argument
 
 if TYPE_CHECKING:
     from requorum.engine.backups.take import Outcome
@@ -31,18 +31,18 @@ _FAILED, _REFUSED = 1, 6
 _NO_BACKUP = "No backup was made, and none was removed."
 
 
-def add_parser(subparsers: Subparsers) -> None:
+def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add the subcommand."""
     parser = subparsers.add_parser(
-        "backup",
+        name,
         help="take and verify a backup of a working cluster",
         usage="%(prog)s -i FILE [--to DIR] [--keep N] [options]",
         description=_DETAILS,
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
-    add("-i", "--inventory", action="append", metavar="FILE", type=_path, help="the cluster's inventory")
-    add("--to", metavar="DIR", type=_path, help="where to store it (default: backup.to, or ./backups)")
+    add("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help="the cluster's inventory")
+    add("--to", metavar="DIR", type=path_argument, help="where to store it (default: backup.to, or ./backups)")
     add("--keep", metavar="N", type=_count, help="then remove all but this cluster's newest N backups")
     add("--ask-pass", action="store_true", help="ask for the SSH password")
     add("--ask-become-pass", action="store_true", help="ask for the sudo password")
@@ -150,9 +150,3 @@ def _count(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) < 10 and int(text) > 0):
         raise argparse.ArgumentTypeError(f"expected a number of backups, at least 1, found {text!r}")
     return int(text)
-
-
-def _path(text: str) -> Path:
-    if not text:
-        raise argparse.ArgumentTypeError("expected a path, found an empty value")
-    return Path(os.path.expanduser(text))

@@ -16,10 +16,10 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers) -> None:
+def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add the subcommand."""
     parser = subparsers.add_parser(
-        "completion",
+        name,
         help="print a shell completion script",
         description="Print a script that completes commands, options and file names.",
         epilog=_EXAMPLES,

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import argparse
-import os
 import sys
-from pathlib import Path
 
-from requorum.cli.parser import USAGE_ERROR, Subparsers
+from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
 
 _DETAILS = """\
 Write a commented inventory. Without a source, write a template to edit.
@@ -22,26 +20,28 @@ examples:
 _FAILED = 1
 
 
-def add_parser(subparsers: Subparsers) -> None:
+def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add the subcommand."""
     parser = subparsers.add_parser(
-        "init",
+        name,
         help="write an inventory",
         usage="%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT]] [options]",
         description=_DETAILS,
         epilog=_EXAMPLES,
     )
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--from-ansible", metavar="FILE", type=_path, help="read an Ansible inventory (INI or YAML)")
+    source.add_argument(
+        "--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory (INI or YAML)"
+    )
     source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
     add = parser.add_argument
-    add("-o", "--output", metavar="FILE", type=_path, default="requorum.yaml", help="default: %(default)s")
+    add("-o", "--output", metavar="FILE", type=path_argument, default="requorum.yaml", help="default: %(default)s")
     add("--cluster", metavar="NAME", help="the cluster's name (default: from the file names)")
     add("--group", metavar="NAME", help="the Ansible group of the etcd hosts (default: etcd)")
     add("--unit", metavar="NAME", help="etcd's systemd service, if a host has several")
     add("-u", "--user", metavar="USER", help="the SSH user for all hosts")
-    add("--identity-file", metavar="FILE", type=_path, help="the SSH private key for all hosts")
-    add("--known-hosts", metavar="FILE", type=_path, help="the file with the hosts' keys")
+    add("--identity-file", metavar="FILE", type=path_argument, help="the SSH private key for all hosts")
+    add("--known-hosts", metavar="FILE", type=path_argument, help="the file with the hosts' keys")
     add("--ask-pass", action="store_true", help="ask for the SSH password")
     add("--ask-become-pass", action="store_true", help="ask for the sudo password")
     add("--no-connect", action="store_true", help="contact no host; infer sudo from the user")
@@ -64,9 +64,3 @@ def run(args: argparse.Namespace) -> int:
         sys.stderr.write(wrap(f"{error}\nNo file was written.", "ERROR: ") + "\n")
         return _FAILED if isinstance(error, MemberListError) else USAGE_ERROR
     return 0
-
-
-def _path(text: str) -> Path:
-    if not text:
-        raise argparse.ArgumentTypeError("expected a path, found an empty value")
-    return Path(os.path.expanduser(text))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import os
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
 INTERRUPTED = 2
@@ -19,6 +21,13 @@ class Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         """Print the error and where to find help, and exit."""
         self.exit(USAGE_ERROR, f"ERROR: {message}\n       See `{self.prog} --help`.\n")
+
+
+def path_argument(text: str) -> Path:
+    """Return the value of an option as a path, with `~` expanded."""
+    if not text:
+        raise argparse.ArgumentTypeError("expected a path, found an empty value")
+    return Path(os.path.expanduser(text))
 
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""What `check`, `plan`, `recover` and `abort` share: their options, and the call of pytest."""
+"""`requorum check`, `plan`, `recover` and `abort`: translate their options, and call pytest."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 
 from requorum import bundle
-from requorum.cli.parser import Parser, Subparsers
+from requorum.cli.parser import Subparsers
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
@@ -15,16 +15,61 @@ _VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "rea
 _FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version")
 
 
-def add_command(
-    subparsers: Subparsers, name: str, summary: str, details: str, examples: str, *, several: bool = False
-) -> Parser:
-    """Add a subcommand that runs pytest, with the options that all of them have.
+_HELP = {
+    "check": """\
+check health and recoverability; changes nothing
 
-    Args:
-        summary: its line in the list of commands.
-        details: the text at the top of its own help.
-        several: whether it accepts several inventories.
-    """
+Check that the cluster is healthy and could be recovered. Changes nothing.
+Exits with 0 if every check passed, and with 1 if one failed.
+Several clusters are checked at once, and summed up in one table.
+
+  requorum check -i prod.yaml
+  requorum check -i prod.yaml staging.yaml
+  requorum check -i inventories/
+  requorum check -i prod.yaml -- --junit-xml checks.xml
+""",
+    "plan": """\
+diagnose and show the plan; changes nothing
+
+Diagnose the cluster and list every change that a recovery would make.
+Changes nothing.
+
+  requorum plan -i prod.yaml
+  requorum plan -i prod.yaml -v    # with the contents of changed files
+  requorum plan -i prod.yaml --restore snapshot.db
+""",
+    "recover": """\
+recover the cluster, or resume a recovery
+
+Recover the cluster. Shows what will happen and asks before the first change.
+If the run is interrupted, repeat the command to resume.
+
+  requorum recover -i prod.yaml
+  requorum recover -i prod.yaml --preconditions
+  requorum recover -i prod.yaml --confirm prod -n 3
+  requorum recover -i prod.yaml --restore snapshot.db
+  requorum recover -i prod.yaml --plan-file plan.json --reason INC-1234
+""",
+    "abort": """\
+roll back an unfinished recovery
+
+Roll back an unfinished recovery that has not passed the point of no return.
+Asks before the first change.
+
+  requorum abort -i prod.yaml
+  requorum abort -i prod.yaml --confirm prod
+""",
+}
+"""Three paragraphs for each subcommand: its line in the list of commands, its description, and its examples."""
+
+_TESTS = {"check": ["checks"], "plan": ["runbook", "--plan"], "recover": ["runbook"], "abort": ["runbook", "--abort"]}
+"""The directory that each subcommand gives to pytest, and the option that selects its mode."""
+
+
+def add_parser(subparsers: Subparsers, name: str) -> None:
+    """Add one of the subcommands."""
+    summary, details, examples = _HELP[name].split("\n\n")
+    several = name == "check"
     parser = subparsers.add_parser(
         name,
         help=summary,
@@ -52,26 +97,25 @@ def add_command(
         action="store_true",
         help="allow changes to an etcd that is newer than the rehearsed versions",
     )
-    parser.set_defaults(pytest_arguments=[])
-    return parser
+    if name == "recover":
+        parser.add_argument("--preconditions", action="store_true", help="only check the preconditions; change nothing")
+        parser.add_argument(
+            "--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan"
+        )
+    if name != "check":
+        # An abort accepts this unlisted, so that only the subcommand of a restore's command must be edited.
+        text = "restore the cluster from this snapshot: a file, HOST:PATH or a backup directory"
+        parser.add_argument("--restore", metavar="SNAPSHOT", help=argparse.SUPPRESS if name == "abort" else text)
+    if name in ("recover", "abort"):
+        parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
+        parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
+    parser.set_defaults(pytest_arguments=[], tests=_TESTS[name])
 
 
 def _workers(text: str) -> str:
     if not (text.isdecimal() or text in ("auto", "logical")):
         raise argparse.ArgumentTypeError(f"expected a number of workers, such as 3, found {text!r}")
     return text
-
-
-def add_change_options(parser: Parser) -> None:
-    """Add the options of a subcommand that changes hosts."""
-    parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
-    parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
-
-
-def add_restore_option(parser: Parser, *, is_ignored: bool = False) -> None:
-    """Add --restore. An abort accepts it unlisted, so that only the subcommand of a restore's command must be edited."""
-    text = "restore the cluster from this snapshot: a file, HOST:PATH or a backup directory"
-    parser.add_argument("--restore", metavar="SNAPSHOT", help=argparse.SUPPRESS if is_ignored else text)
 
 
 def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:
@@ -91,8 +135,8 @@ def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> li
     ]
 
 
-def run_pytest(args: argparse.Namespace, directory: str, *mode: str) -> int:
-    """Run the tests in `directory` of the bundle, and return pytest's exit code."""
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand's tests, and return pytest's exit code."""
     if not args.inventory:
         args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
     for variable in ("PYTEST_ADDOPTS", "PYTEST_PLUGINS"):  # they are meant for the operator's own tests
@@ -105,7 +149,7 @@ def run_pytest(args: argparse.Namespace, directory: str, *mode: str) -> int:
     if bundle.IS_INSTALLED:
         cache_rewritten_tests()
     try:
-        return int(pytest.main(pytest_arguments(args, directory, *mode)))
+        return int(pytest.main(pytest_arguments(args, *args.tests)))
     finally:
         if bundle.IS_INSTALLED:
             _remove_pytest_bytecode()

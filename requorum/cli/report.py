@@ -20,11 +20,9 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers) -> None:
+def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add the subcommand."""
-    parser = subparsers.add_parser(
-        "report", help="render a run's missing reports", description=_DETAILS, epilog=_EXAMPLES
-    )
+    parser = subparsers.add_parser(name, help="render a run's missing reports", description=_DETAILS, epilog=_EXAMPLES)
     parser.add_argument("directory", metavar="DIR", type=Path, help="the run directory, reports/<cluster>/<run>")
     parser.add_argument("--allure", action="store_true", help="also write allure.html; installs Allure on first use")
 

@@ -8,7 +8,7 @@ import re
 import sys
 from pathlib import Path
 
-from requorum.cli.parser import Subparsers
+from requorum.cli.parser import Subparsers, path_argument
 
 _DETAILS = """\
 Check a run's journal, files, backups and signature against its seal, or a
@@ -25,14 +25,14 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers) -> None:
+def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add the subcommand."""
     parser = subparsers.add_parser(
-        "verify", help="check that a run's evidence or a backup is intact", description=_DETAILS, epilog=_EXAMPLES
+        name, help="check that a run's evidence or a backup is intact", description=_DETAILS, epilog=_EXAMPLES
     )
     add = parser.add_argument
     add("directory", metavar="DIR", type=Path, help="a run, reports/<cluster>/<run>, or a backup")
-    add("--allowed-signers", metavar="FILE", type=_path, help="require a signature by one of these SSH keys")
+    add("--allowed-signers", metavar="FILE", type=path_argument, help="require a signature by one of these SSH keys")
     add("--digest", metavar="SHA256", type=_digest, help="require the digest that the run printed")
 
 
@@ -75,7 +75,3 @@ def _digest(text: str) -> str:
     if not re.fullmatch("[0-9a-f]{64}", digest):
         raise argparse.ArgumentTypeError(f"expected the 64 hexadecimal digits that the run printed, found {text!r}")
     return digest
-
-
-def _path(text: str) -> Path:
-    return Path(os.path.expanduser(text))
