@@ -5,16 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum.inventory import Ssh
+from requorum.inventory import PlainHost, Ssh
 
 
 @dataclass(frozen=True, slots=True)
-class DraftHost:
-    """A host of the new inventory. `Remote` accepts it."""
+class DraftHost(PlainHost):
+    """A host of the new inventory."""
 
-    name: str
-    address: str
-    ssh: Ssh
     remarks: tuple[str, ...] = ()
     """Comments that are written above the host."""
     is_guess: bool = False

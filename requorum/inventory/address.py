@@ -23,7 +23,7 @@ class AddressFault:
 
 def name_fault(text: str) -> AddressFault | None:
     """Return what is wrong with a host name, or None. RFC 1123 names, underscores and IPv4 addresses are valid."""
-    if _ip(text) is not None and ":" in text:
+    if parse_ip(text) is not None and ":" in text:
         # A pytest node id is split at `::`, and colons also cause trouble in paths and shell commands.
         return AddressFault(
             "a host name", "give the host a name here, and write the IPv6 address in its field 'address'"
@@ -40,7 +40,7 @@ def name_fault(text: str) -> AddressFault | None:
 def address_fault(text: str) -> AddressFault | None:
     """Return what is wrong with an address, or None. IPv4 addresses, IPv6 addresses and DNS names are valid."""
     expected = "a host name or an IP address"
-    ip = _ip(text)
+    ip = parse_ip(text)
     if ip is not None:
         if ip.is_unspecified or ip.is_multicast or text == "255.255.255.255":
             return AddressFault("the address of one host", "write the address that SSH should connect to")
@@ -79,13 +79,14 @@ def address_fault(text: str) -> AddressFault | None:
 
 def canonical_address(address: str) -> str:
     """Return the canonical spelling of an address, so that duplicate hosts can be detected."""
-    ip = _ip(address)
+    ip = parse_ip(address)
     if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
         return str(ip.ipv4_mapped)
     return str(ip) if ip is not None else address.lower()
 
 
-def _ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """Return an IP address; None for any other text."""
     try:
         return ipaddress.ip_address(text)
     except ValueError:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import base64
 import binascii
 import re
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
+from typing import Any
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
@@ -26,44 +28,19 @@ _SUDO_FIX = "write true or false; for a sudo password use --ask-become-pass or R
 """The value is not shown, because it may be the password."""
 
 
-@dataclass(frozen=True, slots=True)
-class Login:
-    """The settings of one `ssh:` mapping. None means not set."""
-
-    user: str | None = None
-    port: int | None = None
-    identity_file: Path | None = None
-    known_hosts: Path | None = None
-    sudo: bool | None = None
-    jump_host: str | None = None
-
-    def with_defaults(self, defaults: Login) -> Ssh:
-        """Return these settings, taking those that are not set from `defaults`."""
-        return Ssh(
-            user=self.user or defaults.user,
-            port=self.port or defaults.port,
-            identity_file=self.identity_file or defaults.identity_file,
-            known_hosts=self.known_hosts or defaults.known_hosts,
-            sudo=next((given for given in (self.sudo, defaults.sudo) if given is not None), False),
-            jump_host=self.jump_host or defaults.jump_host,
-        )
-
-
-def read_login(value: Value | None, base_dir: Path) -> Login:
-    """Return the settings of an `ssh:` mapping. Relative paths start at `base_dir`."""
-    fields = value.fields(SSH_FIELDS) if value else None
-    if fields is None:
-        return Login()
-    user, port, sudo = fields.get("user"), fields.get("port"), fields.get("sudo")
-    identity, known = fields.get("identity_file"), fields.get("known_hosts")
-    return Login(
-        user=_user(user) if user else None,
-        port=port.port() if port else None,
-        identity_file=_identity(identity, base_dir) if identity else None,
-        known_hosts=_known_hosts(known, base_dir) if known else None,
-        sudo=sudo.boolean(_SUDO_FIX, "another value") if sudo else None,
-        jump_host=_jump_host(jump) if (jump := fields.get("jump_host")) else None,
-    )
+def read_login(value: Value | None, base_dir: Path, defaults: Ssh) -> Ssh:
+    """Return `defaults` with the settings of an `ssh:` mapping. Relative paths start at `base_dir`."""
+    readers: dict[str, Callable[[Value], Any]] = {
+        "user": _user,
+        "port": Value.port,
+        "identity_file": lambda one: _identity(one, base_dir),
+        "known_hosts": lambda one: _known_hosts(one, base_dir),
+        "sudo": lambda one: one.boolean(_SUDO_FIX, "another value"),
+        "jump_host": _jump_host,
+    }
+    fields = (value.fields(SSH_FIELDS) if value else None) or {}
+    given = {name: read(fields[name]) for name, read in readers.items() if name in fields}
+    return replace(defaults, **{name: setting for name, setting in given.items() if setting is not None})
 
 
 def has_distinct_ports(one: Ssh, other: Ssh) -> bool:

@@ -45,23 +45,16 @@ class EtcdHost:
 
 
 @dataclass(frozen=True, slots=True)
-class MasterHost:
-    """An OpenShift master. If it is also an etcd host, it has that host's address and SSH settings."""
+class PlainHost:
+    """A master or a node. A master that is also an etcd host has that host's address and SSH settings."""
 
     name: str
     address: str
     ssh: Ssh
-    line: int = field(default=1, compare=False)
+    line: int = field(default=1, compare=False, kw_only=True)
 
 
-@dataclass(frozen=True, slots=True)
-class NodeHost:
-    """A host that runs neither etcd nor a master, and is inspected only for Flannel."""
-
-    name: str
-    address: str
-    ssh: Ssh
-    line: int = field(default=1, compare=False)
+Host = EtcdHost | PlainHost
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,17 +101,10 @@ class Etcd:
 
 
 @dataclass(frozen=True, slots=True)
-class Masters:
-    """The Kubernetes or OpenShift masters that use this etcd cluster, in file order."""
+class HostGroup:
+    """The masters that use this etcd cluster, or the nodes that are inspected only for Flannel, in file order."""
 
-    hosts: tuple[MasterHost, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class Nodes:
-    """The hosts that are inspected only for Flannel, in file order."""
-
-    hosts: tuple[NodeHost, ...]
+    hosts: tuple[PlainHost, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,18 +131,18 @@ class Inventory:
     """The SHA-256 of the file's bytes."""
     cluster: str
     etcd: Etcd
-    masters: Masters | None = None
+    masters: HostGroup | None = None
     ansible_inventory: Path | None = None
     backup: Backup = field(default_factory=Backup)
     confirm: bool = True
-    nodes: Nodes | None = None
+    nodes: HostGroup | None = None
     steps: tuple[Path, ...] = ()
     """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
     source: bytes = field(default=b"", repr=False, compare=False)
     """The file's bytes as they were loaded."""
 
     @property
-    def client_hosts(self) -> tuple[MasterHost | NodeHost, ...]:
+    def client_hosts(self) -> tuple[Host, ...]:
         """The client-only hosts, which run no etcd: masters first, then nodes."""
         members = set(self.host_names)
         separate = tuple(host for host in (self.masters.hosts if self.masters else ()) if host.name not in members)

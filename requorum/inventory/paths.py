@@ -10,6 +10,10 @@ from pathlib import Path
 from requorum.inventory.problem import printable
 from requorum.inventory.value import Value
 
+_PARTS = ("runbook", "checks")
+_STEPS_DIRECTORY = "a directory that contains runbook/ or checks/"
+
+
 _VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))", re.ASCII)
 
 
@@ -60,3 +64,39 @@ def read_file_path(value: Value, base_dir: Path, expected: str, fix: str) -> Pat
         value.reject(expected, fix, f"{printable(str(path))}, which is {kind}not a regular file")
         return None
     return path
+
+
+def read_steps(value: Value | None, base_dir: Path) -> tuple[Path, ...]:
+    """Return the absolute directories of `steps:` in file order, each once. Relative paths start at `base_dir`."""
+    directories = (_steps_directory(item, base_dir) for item in (value.items() if value else ()))
+    return tuple(dict.fromkeys(path for path in directories if path is not None))
+
+
+def _steps_directory(value: Value, base_dir: Path) -> Path | None:
+    path = read_path(value, base_dir, _STEPS_DIRECTORY)
+    if path is None:
+        return None
+    try:
+        path = path.resolve()
+        if any((path / part).is_dir() for part in _PARTS):
+            return path
+        is_directory, exists = path.is_dir(), path.exists()
+    except (OSError, RuntimeError) as error:
+        reason = error.strerror if isinstance(error, OSError) else str(error)
+        value.reject(_STEPS_DIRECTORY, "check the path", f"{printable(str(path))}, which cannot be read ({reason})")
+        return None
+    where = printable(str(path))
+    if not exists:
+        value.reject(
+            _STEPS_DIRECTORY,
+            "correct the path; a relative one starts at the inventory's directory",
+            f"nothing at {where}",
+        )
+    elif not is_directory:
+        value.reject(_STEPS_DIRECTORY, "write DIR, with the file in DIR/runbook/ or DIR/checks/", f"the file {where}")
+    elif path.name in _PARTS:
+        value.reject(_STEPS_DIRECTORY, f"write the directory above it, {printable(str(path.parent))}", where)
+    else:
+        fix = f"put steps in {where}/runbook/ and checks in {where}/checks/"
+        value.reject(_STEPS_DIRECTORY, fix, f"{where}, which contains neither")
+    return None

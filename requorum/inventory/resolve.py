@@ -6,25 +6,14 @@ import socket
 import threading
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
-from dataclasses import dataclass
 
 from requorum.inventory.address import canonical_address
-from requorum.inventory.model import EtcdHost, Inventory, MasterHost, NodeHost
+from requorum.inventory.model import EtcdHost, Host, Inventory
 from requorum.inventory.problem import InventoryProblem, quoted
 from requorum.inventory.ssh_config import Settings, look_up
 
-_Host = EtcdHost | MasterHost | NodeHost
-
 Resolver = Callable[[str], Collection[str]]
 """Return the addresses of a name. Raises OSError if it has none."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Target:
-    """The name that the control node must resolve to reach a host, and the SSH port."""
-
-    name: str
-    port: int
 
 
 def resolve_name(name: str) -> tuple[str, ...]:
@@ -57,39 +46,34 @@ def find_duplicates(
     its name is resolved at the far end. A HostName in ssh_config replaces the address.
     """
     targets = _targets(inventory)
-    lookups = {name: _start_lookup(name, resolver) for name in {target.name for target in targets.values()}}
+    lookups = {name: _start_lookup(name, resolver) for name in {target.hostname for target in targets.values()}}
     resolved = {lookup for lookup in wait(lookups.values(), deadline).done if lookup.exception() is None}
     problems: list[InventoryProblem] = []
-    owners: dict[tuple[str, int], _Host] = {}
+    owners: dict[tuple[str, int], Host] = {}
     for host in (*inventory.etcd.hosts, *inventory.client_hosts):
         target = targets.get(host.name)
-        if target is None or lookups[target.name] not in resolved:
+        if target is None or lookups[target.hostname] not in resolved:
             continue
-        for address in sorted(map(canonical_address, lookups[target.name].result())):
+        for address in sorted(map(canonical_address, lookups[target.hostname].result())):
             other = owners.setdefault((address, target.port), host)
             if other is not host:
-                found = (
-                    f"{quoted(target.name)}, which resolves to {address} like {quoted(other.name)} in line {other.line}"
-                )
+                found = f"{quoted(target.hostname)}, which resolves to {address} like {quoted(other.name)} in line {other.line}"
                 expected = "a different machine for every host"
                 fix = "correct one of the two addresses, or their DNS records"
-                problems.append(InventoryProblem(inventory.path, host.line, _field(host), expected, found, fix))
+                section = "masters" if host.name in inventory.master_names else "nodes"
+                field = f"{'etcd' if isinstance(host, EtcdHost) else section}.hosts[{host.name}].address"
+                problems.append(InventoryProblem(inventory.path, host.line, field, expected, found, fix))
                 break
     return tuple(problems)
 
 
-def _field(host: _Host) -> str:
-    section = {EtcdHost: "etcd", MasterHost: "masters", NodeHost: "nodes"}[type(host)]
-    return f"{section}.hosts[{host.name}].address"
-
-
-def _targets(inventory: Inventory) -> dict[str, _Target]:
-    """Return what the control node must resolve for each host.
+def _targets(inventory: Inventory) -> dict[str, Settings]:
+    """Return the SSH settings of each host whose name the control node must resolve.
 
     Hosts behind a proxy are left out, and so are those whose SSH settings are unknown. The login reports the latter.
     """
     return {
-        name: _Target(found.hostname, found.port)
+        name: found
         for name, found in look_up((*inventory.etcd.hosts, *inventory.client_hosts)).items()
         if isinstance(found, Settings) and not found.jumps and found.get("proxycommand") in (None, "none")
     }

@@ -21,23 +21,21 @@ from requorum.inventory.host_list import (
     require_within_limit,
     split_names,
 )
-from requorum.inventory.login import Login, has_distinct_ports, read_login
+from requorum.inventory.login import has_distinct_ports, read_login
 from requorum.inventory.model import (
     Backup,
     CertificatePolicy,
     Etcd,
     EtcdHost,
+    Host,
+    HostGroup,
     Inventory,
-    MasterHost,
-    Masters,
-    NodeHost,
-    Nodes,
+    PlainHost,
     Runtime,
     Ssh,
 )
-from requorum.inventory.paths import read_file_path, read_path
+from requorum.inventory.paths import read_file_path, read_path, read_steps
 from requorum.inventory.problem import Problems, quoted
-from requorum.inventory.steps import read_steps
 from requorum.inventory.value import Value
 
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
@@ -56,28 +54,13 @@ _MAX_NAME_BYTES, _MAX_PATH_BYTES = 255, 3072
 _Keyword = TypeVar("_Keyword", bound=str)
 
 
-@dataclass(frozen=True, slots=True)
-class _Declared:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Declared(EtcdHost):
     """A host as declared in `etcd`, `masters` or `nodes`."""
 
-    name: str
-    address: str
-    lost: bool
-    ssh: Ssh
     value: Value
-    certificates: CertificatePolicy
     given: frozenset[str]
     """The fields that are written at the host itself, without those merged from shared defaults."""
-    unit: str = ""
-    bin_dir: str = ""
-
-    @property
-    def line(self) -> int:
-        return self.value.line
-
-
-_Known = _Declared | EtcdHost | MasterHost
-"""A host that was declared earlier in the file."""
 
 
 def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
@@ -86,7 +69,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     top = Value(root, "", root.start_mark.line + 1, problems)
     fields = top.fields(TOP_FIELDS) or {}
     base_dir = path.absolute().parent
-    login = read_login(fields.get("ssh"), base_dir)
+    login = read_login(fields.get("ssh"), base_dir, Ssh())
     cluster = _cluster(_required(top, fields, "cluster", "name it: `cluster: prod`"))
     etcd = _etcd(_required(top, fields, "etcd", "write `etcd:` with the members' hosts below it"), login, base_dir)
     masters = _masters(fields.get("masters"), etcd, login, base_dir)
@@ -129,7 +112,7 @@ def _cluster(value: Value | None) -> str | None:
     return name
 
 
-def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
+def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
     fields = _section(value, ETCD_FIELDS) if value else None
     if value is None or fields is None:
         return None
@@ -179,11 +162,11 @@ def _keyword(fields: dict[str, Value], name: str, known: tuple[_Keyword, ...], f
     return (fields[name].keyword(known, fix) if name in fields else None) or known[0]
 
 
-def _hosts(value: Value | None, known: tuple[str, ...], login: Login, base_dir: Path) -> tuple[_Declared, ...]:
+def _hosts(value: Value | None, known: tuple[str, ...], login: Ssh, base_dir: Path) -> tuple[_Declared, ...]:
     return tuple(_host(entry, login, base_dir) for entry in (read_hosts(value, known) if value else ()))
 
 
-def _host(entry: HostEntry, login: Login, base_dir: Path) -> _Declared:
+def _host(entry: HostEntry, login: Ssh, base_dir: Path) -> _Declared:
     name, fields, expected = entry.name, entry.fields, "a host name or an IP address"
     address = fields["address"].text(expected) if "address" in fields else None
     if address is not None and fields["address"].is_boolean:
@@ -194,20 +177,19 @@ def _host(entry: HostEntry, login: Login, base_dir: Path) -> _Declared:
         entry.value.reject(
             "the field 'address'", "add the address to connect to; this name is not a valid address", "no such field"
         )
-    ssh = read_login(fields.get("ssh"), base_dir).with_defaults(login)
+    ssh = read_login(fields.get("ssh"), base_dir, login)
     fix = "write make to replace unusable certificates, or leave the field out"
     policy = _keyword(fields, "certificates", _CERTIFICATE_POLICIES, fix)
     given = frozenset(key for key, value in fields.items() if not value.is_empty and not value.is_merged)
-    lost, unit, bin_dir = _boolean(fields, "lost", default=False), fields.get("unit"), fields.get("bin_dir")
-    return _Declared(
-        name, address or name, lost, ssh, entry.value, policy, given, read_unit(unit), read_bin_dir(bin_dir)
-    )
+    lost, value = _boolean(fields, "lost", default=False), entry.value
+    unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
+    return _Declared(name, address or name, lost, ssh, value.line, policy, unit, bin_dir, value=value, given=given)
 
 
-def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> None:
+def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[Host, ...] = ()) -> None:
     """Reject duplicate names and addresses. One machine listed twice would be treated as two hosts."""
-    names: dict[str, _Known] = {}
-    addresses: dict[str, list[_Known]] = {}
+    names: dict[str, Host] = {}
+    addresses: dict[str, list[Host]] = {}
     for number, host in enumerate((*known, *hosts), start=1):
         sharing = addresses.setdefault(canonical_address(host.address), [])
         if number > len(known):
@@ -280,24 +262,24 @@ def _find_host(value: Value, name: str, hosts: tuple[_Declared, ...], expected: 
     return None
 
 
-def _client_hosts(value: Value | None, login: Login, base_dir: Path) -> tuple[_Declared, ...]:
+def _client_hosts(value: Value | None, login: Ssh, base_dir: Path) -> tuple[_Declared, ...]:
     """Return the hosts of `masters:` or `nodes:`. An empty section has none."""
     fields = _section(value, ("hosts",)) if value else None
     return _hosts((fields or {}).get("hosts"), CLIENT_FIELDS, login, base_dir)
 
 
-def _masters(value: Value | None, etcd: Etcd | None, login: Login, base_dir: Path) -> Masters | None:
+def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path) -> HostGroup | None:
     """Read `masters:`. A master that is also an etcd host takes its address and SSH settings from `etcd.hosts`."""
     declared = _client_hosts(value, login, base_dir)
     if etcd is None or not declared:
         return None
     members = {host.name.lower(): host for host in etcd.hosts}
     _check_distinct(tuple(host for host in declared if host.name.lower() not in members), etcd.hosts)
-    found: dict[str, MasterHost] = {}
+    found: dict[str, PlainHost] = {}
     for host in declared:
         member = members.get(host.name.lower())
         if member is None:
-            found[host.name] = MasterHost(host.name, host.address, host.ssh, host.line)
+            found[host.name] = PlainHost(host.name, host.address, host.ssh, line=host.line)
             continue
         if member.name in found:
             twice = f"{quoted(host.name)} a second time; the first is in line {found[member.name].line}"
@@ -308,19 +290,19 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Login, base_dir: Pat
         if "ssh" in host.given and host.ssh != member.ssh:
             fix = f"move the SSH settings to line {member.line}, and write {{}} here"
             host.value.reject("the SSH settings that this host has in etcd.hosts", fix, "separate SSH settings")
-        found[member.name] = MasterHost(member.name, member.address, member.ssh, host.line)
-    return Masters(tuple(found.values()))
+        found[member.name] = PlainHost(member.name, member.address, member.ssh, line=host.line)
+    return HostGroup(tuple(found.values()))
 
 
 def _nodes(
-    value: Value | None, etcd: Etcd | None, masters: Masters | None, login: Login, base_dir: Path
-) -> Nodes | None:
+    value: Value | None, etcd: Etcd | None, masters: HostGroup | None, login: Ssh, base_dir: Path
+) -> HostGroup | None:
     """Read `nodes:`, the hosts that run neither etcd nor a master and are inspected only for Flannel."""
     declared = _client_hosts(value, login, base_dir)
     if not declared:
         return None
     members = {host.name: host for host in (etcd.hosts if etcd else ())}
-    known: dict[str, EtcdHost | MasterHost] = {h.name: h for h in (masters.hosts if masters else ())} | members
+    known: dict[str, Host] = {h.name: h for h in (masters.hosts if masters else ())} | members
     for host in declared:
         if host.name in known:
             where = "etcd.hosts" if host.name in members else "masters.hosts"
@@ -328,7 +310,7 @@ def _nodes(
             fix = "remove it here: every host in the inventory is checked for Flannel"
             host.value.reject("a host that runs neither etcd nor a master", fix, found)
     _check_distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))
-    return Nodes(tuple(NodeHost(host.name, host.address, host.ssh, host.line) for host in declared))
+    return HostGroup(tuple(PlainHost(host.name, host.address, host.ssh, line=host.line) for host in declared))
 
 
 def _ansible(value: Value | None, base_dir: Path) -> Path | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-import ipaddress
 import os
 import re
 import time
@@ -12,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from threading import Lock
-from typing import Protocol
 
-from requorum.inventory.model import Ssh
+from requorum.inventory.address import parse_ip
+from requorum.inventory.model import Host
 from requorum.inventory.ssh_client import Options, SshConfigError, effective, sets_user
 
 DEFAULT_USER = "root"  # ssh defaults to the local user name, but most of our commands need root
@@ -32,22 +31,6 @@ _PROXY = ("proxyjump", "proxycommand")
 _KEY_FILES = ("identityfile", "certificatefile")
 _PLACEHOLDER_KEY = "/requorum-placeholder"
 """ssh prints its built-in list of key files only if it has no IdentityFile. Given this one, it adds only the user's."""
-
-
-class Host(Protocol):
-    """A host as the inventory declares it: an `EtcdHost`, a `MasterHost` or a `NodeHost`."""
-
-    @property
-    def name(self) -> str:
-        """Its name in the inventory."""
-
-    @property
-    def address(self) -> str:
-        """What to connect to: an IP address or a name."""
-
-    @property
-    def ssh(self) -> Ssh:
-        """How to log in."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +162,7 @@ def _for_either_name(host: Host, arguments: Sequence[str], deadline: float) -> S
     if host.address == host.name:
         return _settings(host.name, host.address, host.ssh.port, _effective(host.name, arguments, deadline))
     common, hostname = _for_any_host(arguments, deadline), host.address
-    if not _is_ip_address(hostname):
+    if parse_ip(hostname) is None:
         aliased = _effective(hostname, arguments, deadline).get("hostname")
         if aliased and aliased != common.get("hostname"):
             hostname = aliased[0]
@@ -202,14 +185,6 @@ def _with_name(options: Options, name: str, keyword: str) -> tuple[str, ...]:
     """Return the values that were found under `name`, with that name in place of ``%n``."""
     escaped = name.replace("%", "%%")
     return tuple(re.sub("%.", lambda m: escaped if m[0] == "%n" else m[0], one) for one in options.get(keyword, ()))
-
-
-def _is_ip_address(address: str) -> bool:
-    try:
-        ipaddress.ip_address(address)
-    except ValueError:
-        return False
-    return True
 
 
 def _settings(name: str, address: str, port: int | None, options: Mapping[str, tuple[str, ...]]) -> Settings:

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import paramiko
+from paramiko.auth_handler import AuthHandler
+from paramiko.common import cMSG_USERAUTH_REQUEST
 
 from requorum.remote import certificate, credentials
 from requorum.remote.credentials import SSH_PASSWORD_VARIABLE, Secret
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import LoginRefusedError
-from requorum.remote.key_query import would_accept
 from requorum.remote.keys import Offer, SigningKey, offers
+
+_Handler: Any = AuthHandler  # the methods that are overridden here have no type stubs
+
 
 OnLocked = Callable[[Path], None]
 """Called with a key file whose passphrase is needed. It may raise to end the login."""
@@ -114,7 +121,7 @@ class _Login:
     def _try_locked_key(self, offer: Offer, file: Path) -> None:
         """Find out whether the passphrase would help. If the public key is unknown, assume that it would."""
         try:
-            is_wanted = not offer.blob or would_accept(self._transport, self._endpoint.user, offer.blob)
+            is_wanted = not offer.blob or _would_accept(self._transport, self._endpoint.user, offer.blob)
             failure = "" if is_wanted else "not authorized"
         except _FAILURES as error:
             failure = str(error) or type(error).__name__
@@ -187,3 +194,33 @@ def _refused(offer: Offer, failure: str) -> str:
     parsed = certificate.parse(offer.blob) if offer.blob else None
     fault = certificate.validity_fault(parsed) if parsed else ""
     return f"was refused ({f'the certificate {fault}' if fault else failure})"
+
+
+class _Query(_Handler):  # type: ignore[misc]
+    """Ask whether a key would be accepted, without signing (RFC 4252, section 7). paramiko has no call for this."""
+
+    def __init__(self, transport: paramiko.Transport, user: str, blob: bytes) -> None:
+        super().__init__(transport)
+        self.username, self.auth_method, self.auth_event = user, "publickey", threading.Event()
+        self.blob, self.is_accepted = blob, False
+
+    def _parse_service_accept(self, _: paramiko.Message) -> None:
+        request = paramiko.Message()
+        request.add_byte(cMSG_USERAUTH_REQUEST)
+        algorithm = self._finalize_pubkey_algorithm(certificate.key_type(self.blob))
+        request.add(self.username, "ssh-connection", "publickey", False, algorithm, self.blob)
+        self.transport._send_message(request)
+
+    def _parse_userauth_info_request(self, _: paramiko.Message) -> None:
+        """Handle SSH_MSG_USERAUTH_PK_OK, which has the same message number."""
+        self.is_accepted = True
+        self.auth_event.set()
+
+
+def _would_accept(transport: paramiko.Transport, user: str, blob: bytes) -> bool:
+    """Return whether the host confirms that this key or certificate may log in as `user`."""
+    query = transport.auth_handler = _Query(transport, user, blob)
+    query._request_auth()
+    with suppress(paramiko.AuthenticationException):  # it is raised for any reply other than a completed login
+        query.wait_for_response(query.auth_event)
+    return query.is_accepted

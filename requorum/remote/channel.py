@@ -58,6 +58,11 @@ class CappedBuffer:
         self._parts.append(data[: max(0, self._cap - self._size)])
         self._size += len(data)
 
+    def emptied(self) -> CappedBuffer:
+        """Discard the output of an earlier attempt, and return this buffer."""
+        self._parts, self._size = [], 0
+        return self
+
     @property
     def data(self) -> bytes:
         """The bytes that were kept."""
@@ -122,7 +127,7 @@ def open_session(transport: paramiko.Transport, seconds: float) -> paramiko.Chan
         ) from None
 
 
-def _blocks(file: BinaryIO, size: int) -> Iterator[bytes]:
+def read_blocks(file: BinaryIO, size: int) -> Iterator[bytes]:
     """Yield a file from its start, without using its position. A read error ends it early: the receiver verifies it."""
     at = 0
     with suppress(OSError, ValueError):  # ValueError: the command has ended, and the file was closed
@@ -135,7 +140,7 @@ def _send(channel: paramiko.Channel, data: bytes, file: BinaryIO | None) -> None
     try:
         channel.sendall(data)
         # One packet's worth at a time, because sendall copies all that is left after each packet.
-        for block in _blocks(file, channel.out_max_packet_size - _PACKET_OVERHEAD) if file else ():
+        for block in read_blocks(file, channel.out_max_packet_size - _PACKET_OVERHEAD) if file else ():
             channel.sendall(block)
         channel.shutdown_write()
     except (OSError, EOFError, paramiko.SSHException):
@@ -174,36 +179,27 @@ def _drain(channel: paramiko.Channel, stdout: Sink, stderr: Sink) -> bool:
     return has_read
 
 
-def start_background(
-    channel: paramiko.Channel,
-    command: str,
-    *,
-    stdout: Sink,
-    stderr: Sink,
-    is_ready: Callable[[], bool],
-    seconds: float,
-    dialog: Dialog | None = None,
-) -> None:
-    """Start a long-running command, and return once `is_ready()` is true or the command has ended.
+def relay(channel: paramiko.Channel, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
+    """Start a command and forward its output until that ends. Yield at the start and after each read, for a response.
 
-    Raises SessionRefusedError if it did not start, and SessionLostError if it did not respond in time.
+    Raises SessionRefusedError if it did not start, and SessionLostError if it is silent for `seconds`.
     """
-    transport = channel.get_transport()
     deadline = time.monotonic() + seconds
     poll = select.poll()
     poll.register(channel.fileno(), select.POLLIN)
-    _start(channel, transport, command, seconds)
-    while not is_ready():
+    _start(channel, channel.get_transport(), command, seconds)
+    yield
+    ended = False
+    while not ended:
         remaining = deadline - time.monotonic()
         if remaining <= 0:
             raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
         poll.poll(remaining * 1000)
+        # This is checked before draining, so that no final bytes are missed.
         ended = bool(channel.eof_received or channel.closed)
-        _drain(channel, stdout, stderr)
-        if dialog is not None:
-            dialog(channel)
-        if ended:
-            return
+        if _drain(channel, stdout, stderr):
+            deadline = time.monotonic() + seconds
+        yield
 
 
 def execute(
@@ -223,28 +219,13 @@ def execute(
     if the command did not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only
     once it is ready. The content of `file` follows it.
     """
-    transport = channel.get_transport()
-    deadline = time.monotonic() + seconds
-    poll = select.poll()
-    poll.register(channel.fileno(), select.POLLIN)
     try:
-        _start(channel, transport, command, seconds)
-        ended, is_ready = False, dialog is None
-        while not ended:
+        for _ in relay(channel, command, stdout, stderr, seconds):
+            is_ready = dialog is None or dialog(channel)
             if (stdin or file) and is_ready:
                 threading.Thread(target=_send, args=(channel, stdin, file), daemon=True).start()
                 stdin, file = b"", None
-            remaining = deadline - time.monotonic()
-            if remaining <= 0:
-                raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
-            poll.poll(remaining * 1000)
-            ended = bool(
-                channel.eof_received or channel.closed
-            )  # checked before draining, so no final bytes are missed
-            if _drain(channel, stdout, stderr):
-                deadline = time.monotonic() + seconds
-            is_ready = dialog is None or dialog(channel)
-        if not channel.status_event.wait(max(0.0, deadline - time.monotonic())):
+        if not channel.status_event.wait(seconds):
             raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
         if channel.exit_status < 0:
             # This also happens if sshd or the outermost shell was killed, so the command may still be running.

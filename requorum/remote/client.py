@@ -18,6 +18,7 @@ from requorum.remote import openssh
 from requorum.remote import script as wire
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import (
+    NOISE_BYTES,
     CappedBuffer,
     Digest,
     Marked,
@@ -26,12 +27,12 @@ from requorum.remote.channel import (
     Sink,
     execute,
     open_session,
+    relay,
 )
 from requorum.remote.connection import Connection, connect
 from requorum.remote.endpoint import Host, resolve
 from requorum.remote.errors import ConnectionLostError, DeadlineError, RemoteError, UnreachableError
 from requorum.remote.etcd_login import VARIABLE, EtcdLogin
-from requorum.remote.lock_holder import Holder, start_holder
 from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
@@ -101,7 +102,7 @@ class Remote:
         self._sessions = threading.BoundedSemaphore(SESSIONS)
         self._connection: Connection | None = None
         self._owner = owner
-        self._holder: Holder | None = None
+        self._holder: paramiko.Channel | None = None  # paramiko closes a channel that nothing refers to
         self._reclaim_script: Callable[[], str] | None = None
         self._was_disconnected = False
         self._has_openssh_failed = False
@@ -129,19 +130,28 @@ class Remote:
         return self._hold(script, self._fresh_session)
 
     def _hold(self, script: str, session: Callable[[], paramiko.Channel]) -> str:
-        began = time.monotonic()
+        began, mark = time.monotonic(), wire.new_mark()
+        stdout, stderr = CappedBuffer(NOISE_BYTES), CappedBuffer(NOISE_BYTES)
+        out, err = Marked(mark, stdout), Marked(mark, stderr)
         try:
             channel = session()
             with Sudo(self.host) as sudo:
-                holder = start_holder(channel, script, sudo=sudo)
+                command = wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask)
+                dialog = sudo.dialog(mark, out, err)
+                for _ in relay(channel, command, out, err, wire.LOCK_SECONDS + GRACE_SECONDS):
+                    if dialog is not None:
+                        dialog(channel)
+                    if b"\n" in stdout.data:
+                        break
         except (SessionLostError, SessionRefusedError) as error:
             raise not_started(self.name, str(error), "Repeat the command.") from None
-        exit_code = None if holder.line is None else 0
-        self._report(harmless(script), exit_code, time.monotonic() - began, holder.line or "", holder.stderr)
-        if holder.line is None:
-            raise not_started(self.name, f"no output: {holder.stderr.strip()}", "Repeat the command.")
-        self._holder = holder
-        return holder.line
+        line, has_line, _rest = as_text(stdout.data).partition("\n")
+        errors = as_text(err.noise.replace(wire.sudo_prompt(mark), b"") + stderr.data)
+        self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
+        if not has_line:
+            raise not_started(self.name, f"no output: {errors.strip()}", "Repeat the command.")
+        self._holder = channel
+        return line
 
     def keep_lock(self, claim: Callable[[], str]) -> None:
         """From now on, reclaim the host lock first whenever a lost connection is replaced.
@@ -199,17 +209,12 @@ class Remote:
         call = _Call((recorded,), script, wire.new_mark(), seconds, stdin, change, file, size)
         stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
 
-        def sinks() -> tuple[Sink, Sink]:
-            nonlocal stdout, stderr
-            stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
-            return stdout, stderr
-
         def shown() -> tuple[str, str]:
             out = stdout.data
             text = f"[{len(out)} bytes, SHA-256 {sha256(out).hexdigest()}]" if clients_data else as_text(out)
             return text, as_text(stderr.data)
 
-        ended = self._execute_and_report(call, sinks, shown)
+        ended = self._execute_and_report(call, lambda: (stdout.emptied(), stderr.emptied()), shown)
         out, err = stdout.data, stderr.data
         truncated = stdout.truncated or stderr.truncated
         return Result(script, ended.exit, as_text(out), as_text(err), round(ended.seconds * 1000), truncated, out, err)
@@ -238,15 +243,9 @@ class Remote:
         # The batch outlives each of its commands, which may take two seconds to be killed.
         call = _Call(tuple(commands.values()), script, mark, seconds + 4)
         stdout = CappedBuffer(2 * OUTPUT_BYTES)
-
-        def sinks() -> tuple[Sink, Sink]:
-            nonlocal stdout
-            stdout = CappedBuffer(2 * OUTPUT_BYTES)
-            return stdout, CappedBuffer(SHOWN_BYTES)
-
         began = time.monotonic()
         try:
-            ended = self._execute(call, sinks)
+            ended = self._execute(call, lambda: (stdout.emptied(), CappedBuffer(SHOWN_BYTES)))
         except BaseException as error:
             for command in call.shown:
                 self._report(command, None, time.monotonic() - began, "", str(error) or type(error).__name__)
@@ -299,13 +298,9 @@ class Remote:
     ) -> None:
         call = _Call((harmless(script),), script, wire.new_mark(), seconds, size=size)  # the content is not shown
         stderr = CappedBuffer(OUTPUT_BYTES)
-
-        def sinks() -> tuple[Sink, Sink]:
-            nonlocal stderr
-            stderr = CappedBuffer(OUTPUT_BYTES)
-            return open_sink(), stderr
-
-        ended = self._execute_and_report(call, sinks, lambda: (f"[{summary()}]", as_text(stderr.data)))
+        ended = self._execute_and_report(
+            call, lambda: (open_sink(), stderr.emptied()), lambda: (f"[{summary()}]", as_text(stderr.data))
+        )
         if ended.exit != 0:
             raise RemoteError(
                 self.name,

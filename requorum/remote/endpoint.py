@@ -9,8 +9,8 @@ import socket
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from requorum.inventory.model import Host as Host
 from requorum.inventory.ssh_client import SshConfigError, account_home, home
-from requorum.inventory.ssh_config import Host as Host
 from requorum.inventory.ssh_config import Settings, current_user, settings_of
 from requorum.remote.errors import RemoteError
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 
 class RemoteError(Exception):
     """A command on a host gave no usable result.
@@ -23,14 +25,10 @@ class RemoteError(Exception):
     def __str__(self) -> str:
         return f"{self.host}: expected {self.expected}; found {self.found}. Next: {self.advice}"
 
-    def __reduce__(self) -> tuple[object, tuple[type[RemoteError], tuple[str, str, str, str], bool]]:
+    def __reduce__(self) -> tuple[object, tuple[str]]:
         # xdist pickles exceptions between processes, and default pickling cannot pass keyword-only arguments.
-        return _rebuild, (type(self), (self.host, self.expected, self.found, self.advice), self.jump)
-
-
-def _rebuild(kind: type[RemoteError], fields: tuple[str, str, str, str], jump: bool) -> RemoteError:
-    host, expected, found, advice = fields
-    return kind(host, expected=expected, found=found, advice=advice, jump=jump)
+        create = partial(type(self), expected=self.expected, found=self.found, advice=self.advice, jump=self.jump)
+        return create, (self.host,)
 
 
 class UnreachableError(RemoteError):

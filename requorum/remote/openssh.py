@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from requorum.remote import certificate
-from requorum.remote.channel import SessionLostError, Sink
+from requorum.remote.channel import SessionLostError, Sink, read_blocks
 from requorum.remote.connection import Connection
 from requorum.remote.endpoint import Endpoint
 
@@ -87,12 +87,10 @@ def _configure(directory: Path, endpoint: Endpoint, connection: Connection, seco
 
 def _send(to: socket.socket, data: bytes, file: BinaryIO | None) -> None:
     """Send the input. An error ends it early: the receiver verifies it."""
-    with to, suppress(OSError, ValueError):  # ValueError: the command has ended, and the file was closed
+    with to, suppress(OSError):
         to.sendall(data)
-        at = 0
-        while file and (block := os.pread(file.fileno(), BLOCK, at)):
+        for block in read_blocks(file, BLOCK) if file else ():
             to.sendall(block)
-            at += len(block)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

@@ -25,7 +25,7 @@ from requorum.facts import marker as markers
 from requorum.facts.client_host import ClientHostFacts, ClientMachine, with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
 from requorum.facts.marker import Marker
-from requorum.inventory import Inventory, MasterHost, Masters, NodeHost, Nodes, Ssh
+from requorum.inventory import HostGroup, Inventory, PlainHost, Ssh
 from requorum.operations.marker import remove_marker, write_force_marker
 from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel import operations as flannel_operations
@@ -62,7 +62,7 @@ SILENT = {host: UnreachableHost(host, "no route to host", "is it switched on?") 
 
 def apart(count: int = 3, *, lost: tuple[int, ...] = ()) -> Inventory:
     login = [(host, f"10.0.0.{number}", Ssh()) for host, number in NUMBERS.items()]
-    masters, nodes = Masters(tuple(MasterHost(*one) for one in login[:2])), Nodes((NodeHost(*login[2]),))
+    masters, nodes = HostGroup(tuple(PlainHost(*one) for one in login[:2])), HostGroup((PlainHost(*login[2]),))
     return replace(inventory(count, lost=lost), masters=masters, nodes=nodes)
 
 

@@ -21,7 +21,7 @@ from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
 from requorum.facts.runtime import ASIDE, MANIFEST
-from requorum.inventory import Inventory, MasterHost, Masters
+from requorum.inventory import HostGroup, Inventory, PlainHost
 from requorum.operations.marker import marker_for
 from requorum.platforms.openshift import api as master_api
 from requorum.platforms.openshift import config as master_config
@@ -64,7 +64,7 @@ def on(n: int, text: str, *, found: str = "", **more: object) -> HostFacts:
 
 def masters(*lost: int) -> Inventory:
     declared = inventory(lost=lost)
-    return replace(declared, masters=Masters(tuple(MasterHost(h.name, h.address, h.ssh) for h in declared.etcd.hosts)))
+    return replace(declared, masters=HostGroup(tuple(PlainHost(h.name, h.address, h.ssh) for h in declared.etcd.hosts)))
 
 
 KNOWN = endpoints.host_addresses(masters(), survey(*(on(n, config(0, 1, 2)) for n in range(3))))

@@ -16,7 +16,7 @@ from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Baseline
-from requorum.inventory import Inventory, MasterHost, Masters
+from requorum.inventory import HostGroup, Inventory, PlainHost
 from requorum.platforms.ansible.original import NAME, Original
 from requorum.platforms.ansible.reader import read
 from requorum.platforms.openshift import config as master_config
@@ -260,5 +260,5 @@ def test_masters_are_listed_only_if_they_need_a_change(
     both = [facts(n, api=healthy_api(n, listed), marker=recovery_marker()) for n in range(3)]
     hosts = [with_clients(one, Master(config, pending_restarts=pending_restarts)) for one in both]
     chosen = inventory()
-    chosen = replace(chosen, masters=Masters(tuple(MasterHost(h.name, h.address, h.ssh) for h in chosen.etcd.hosts)))
+    chosen = replace(chosen, masters=HostGroup(tuple(PlainHost(h.name, h.address, h.ssh) for h in chosen.etcd.hosts)))
     assert ("Masters:" in confirmation(tmp_path, *hosts, chosen=chosen)) == is_listed
