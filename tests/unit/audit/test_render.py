@@ -250,7 +250,8 @@ def test_the_summary_has_exactly_the_documented_fields(tmp_path: Path) -> None:
     write_all(tmp_path)
     text = (tmp_path / "summary.json").read_text()
     summary = json.loads(text)
-    documented = next((ROOT / "docs").rglob("formats.md")).read_text()
+    page = (ROOT / "docs/reference/formats.md").read_text()
+    documented = page.partition("## summary.json")[2].partition("\n## ")[0]
     rows = [line.split("|")[1] for line in documented.splitlines() if line.startswith("| `")]
     assert set(summary) == {name for row in rows for name in re.findall("`([a-z_]+)`", row)}
     assert list(summary) == sorted(summary)
