@@ -82,7 +82,7 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
-from requorum.engine.roles import Role
+from requorum.engine.roles import Role, Roles, role
 from requorum.engine.snapshots.restore import Restoration
 from requorum.engine.snapshots.trial import distribute_snapshot
 from requorum.engine.survey.coverage import describe_left_out
@@ -120,6 +120,7 @@ from requorum.plugin.steps.backups import (
     read_revision,
     record_snapshot,
     remove_partial_copies,
+    save_log,
     save_snapshot,
 )
 from requorum.plugin.steps.failed_join import roll_back_join
@@ -161,6 +162,7 @@ __all__ = [
     "Problem",
     "Restoration",
     "Role",
+    "Roles",
     "V2Store",
     "Verdict",
     "action",
@@ -239,7 +241,9 @@ __all__ = [
     "require",
     "require_no_other_voters",
     "returned_stale_members",
+    "role",
     "roll_back_join",
+    "save_log",
     "save_snapshot",
     "seconds_to_load",
     "showing_catch_up",

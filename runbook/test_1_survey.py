@@ -1,9 +1,8 @@
-"""Stage 1: check the diagnosis and the hosts.
-
-This stage changes nothing, except that it fences removed members with stale data as soon as they are reachable.
-"""
+"""Stage 1: check the diagnosis and the hosts. These steps change nothing."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
 
 from requorum.api import (
     ACTS,
@@ -11,6 +10,7 @@ from requorum.api import (
     Authority,
     Cluster,
     Host,
+    Problem,
     Role,
     Verdict,
     check_advertised_address,
@@ -42,7 +42,7 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
         if not diagnosis.may_continue:
             require(diagnosis.problems)
         assert diagnosis.may_continue, "The diagnosis refuses to continue."
-    if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing:  # Otherwise step 80 checks this.
+    if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing:  # A recovery checks this at its end.
         with precondition("no etcd is listening on an unreachable host that is not a member"):
             require(check_unreachable_stopped(cluster))
     if diagnosis.acts:
@@ -56,30 +56,11 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
 
     The survivor must also be able to restart with its data, certificates and service, and then to accept writes.
     """
-    facts, diagnosis = host.facts, cluster.diagnosis
-    restores = diagnosis.verdict is Verdict.RESTORE
     with precondition("the host can be changed safely"):
-        problems = check_host(
-            facts,
-            cluster.backup.directory,
-            survivor=diagnosis.survivor,
-            assumed=cluster.is_outage_assumed,
-            restores=restores,
-            fetches=bool(cluster.run.inventory.backup.fetch),
-        )
-        problems += check_backup_not_shared(facts, cluster.run.backed_up, cluster.backup.directory)
-        if host.name in diagnosis.members if restores else host.name == diagnosis.survivor:
-            problems += check_advertised_address(facts, cluster.run.inventory)
-            if diagnosis.verdict is Verdict.LOST:
-                problems += check_forceable(facts)
-        if host.name in (diagnosis.survivor, *diagnosis.joiners) and not restores:
-            problems += check_quota(facts, cluster.survivor.surveyed)
-        if host.name == diagnosis.survivor:
-            problems += check_fetch_space(cluster.run)
-        require(problems)
-    note_each(unknown_version_notes(facts))
-    note_each(consistent_index_notes(facts))
-    if host.name == diagnosis.survivor:
+        require([*check_changeable(host, cluster), *check_fit_for_role(host, cluster)])
+    note_each(unknown_version_notes(host.facts))
+    note_each(consistent_index_notes(host.facts))
+    if host.name == cluster.diagnosis.survivor:
         note_each(temporary_space_notes(cluster.run))
 
 
@@ -87,27 +68,62 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
 def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     """Check certificates, version, name, clock, disk space, permissions and network before anything changes.
 
-    Step 39 issues missing certificates if the CA is available.
+    Missing certificates are no obstacle if the CA is available, because they are issued before the join.
     """
-    facts, survivor = host.facts, cluster.survivor
-    restores = cluster.diagnosis.verdict is Verdict.RESTORE
     with precondition(
         "the host can become a member",
         otherwise="To leave this host out for now, list the other hosts under `rejoin:` in the inventory.",
     ):
-        certificate_problems, made = authority.problems(host.etcd), authority.kinds(host.etcd)
-        if restores:
-            problems = check_restored_host(cluster, facts, certificate_problems, made=made)
-        else:
-            problems = check_joinable(facts, survivor.surveyed, certificate_problems, made=made)
-            keeps_data = facts.has_data and host.name not in cluster.diagnosis.others
-            problems += check_storage(facts, survivor.surveyed, keeps_data=keeps_data)
-        require(problems)
+        require(check_can_be_member(host, cluster, authority))
     note_each(authority.notes(host.etcd))
-    if restores:
-        with precondition("the host can reach the peer port of every other member"):
-            peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
-            require([problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)])
-        return
-    with precondition("the host and the survivor can reach each other's peer port"):
-        require(check_reaches_peer(host.etcd, survivor) + check_reaches_peer(survivor, host.etcd))
+    with precondition("the host and the members that it joins can reach each other's peer port"):
+        require(check_peer_ports(host, cluster))
+
+
+# The details of the steps above
+
+
+def check_changeable(host: Host, cluster: Cluster) -> list[Problem]:
+    """Return what would keep Requorum from backing up this host, or from stopping and starting its etcd."""
+    problems = check_host(
+        host.facts,
+        cluster.backup.directory,
+        survivor=cluster.diagnosis.survivor,
+        assumed=cluster.is_outage_assumed,
+        restores=cluster.diagnosis.verdict is Verdict.RESTORE,
+        fetches=bool(cluster.run.inventory.backup.fetch),
+    )
+    return problems + check_backup_not_shared(host.facts, cluster.run.backed_up, cluster.backup.directory)
+
+
+def check_fit_for_role(host: Host, cluster: Cluster) -> Iterator[Problem]:
+    """Yield the problems that matter only on a host that starts the cluster, or that receives its data."""
+    facts, diagnosis = host.facts, cluster.diagnosis
+    is_survivor, restored = host.name == diagnosis.survivor, cluster.run.hosts(Role.RESTORED)
+    if host.name in (restored or [diagnosis.survivor]):
+        yield from check_advertised_address(facts, cluster.run.inventory)
+    if is_survivor and diagnosis.verdict is Verdict.LOST:
+        yield from check_forceable(facts)
+    if (is_survivor or host.name in diagnosis.joiners) and not restored:
+        yield from check_quota(facts, cluster.survivor.surveyed)
+    if is_survivor:
+        yield from check_fetch_space(cluster.run)
+
+
+def check_can_be_member(host: Host, cluster: Cluster, authority: Authority) -> list[Problem]:
+    """Return why the host cannot take the survivor's data or, in a restore, the snapshot's."""
+    facts, survivor = host.facts, cluster.survivor.surveyed
+    certificate_problems, made = authority.problems(host.etcd), authority.kinds(host.etcd)
+    if cluster.diagnosis.verdict is Verdict.RESTORE:
+        return check_restored_host(cluster, facts, certificate_problems, made=made)
+    keeps_data = facts.has_data and host.name not in cluster.diagnosis.others
+    problems = check_joinable(facts, survivor, certificate_problems, made=made)
+    return problems + check_storage(facts, survivor, keeps_data=keeps_data)
+
+
+def check_peer_ports(host: Host, cluster: Cluster) -> list[Problem]:
+    """Return the blocked connections to and from the survivor. In a restore, each host tries all the others instead."""
+    if cluster.diagnosis.verdict is Verdict.RESTORE:
+        peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
+        return [problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)]
+    return check_reaches_peer(host.etcd, cluster.survivor) + check_reaches_peer(cluster.survivor, host.etcd)

@@ -10,6 +10,7 @@ from requorum.api import (
     COPY_ADVICE,
     LOST,
     Cluster,
+    Executor,
     Host,
     Problem,
     Role,
@@ -28,6 +29,7 @@ from requorum.api import (
     read_revision,
     record_backup,
     require,
+    save_log,
     step,
 )
 
@@ -38,29 +40,16 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
 
     The survivor's comes first. If other markers name a survivor without one, an abort concludes that it was lost.
     """
-    facts = host.facts
-    removed = host.name in cluster.diagnosis.stale_members  # Step 11 fenced it, and an abort must leave it fenced.
-    lost = cluster.run.has_lost_marker(host.name)
-    foreign = host.name in cluster.diagnosis.stopped_after_abort
-    check_version = needs_version_check(host, cluster)
+    facts, history = host.facts, history_of(host, cluster)
     with action("write the recovery marker and make etcd's tools available") as executor:
-        executor.apply(
-            operations.marker.write_marker(facts, cluster.marker, removed=removed, lost=lost, foreign=foreign)
-        )
-        extract_tools = operations.image_tools.extract_tools(facts)
-        if facts.has_data or cluster.diagnosis.restore or (facts.version_unconfirmed and check_version):
-            executor.apply(extract_tools)
-        elif error := executor.attempt(extract_tools):
-            note(f"etcd and etcdctl could not be extracted from the image, but are not needed now: {error}")
+        executor.apply(operations.marker.write_marker(facts, cluster.marker, **history))
+        provide_tools(executor, host, cluster)
     with postcondition("the host has the recovery marker"):
-        marker = operations.marker.marker_for(facts, cluster.marker, removed=removed, lost=lost, foreign=foreign)
+        marker = operations.marker.marker_for(facts, cluster.marker, **history)
         assert host.file(paths.RECOVERY_MARKER).content_string == marker.text()
-    if check_version:
+    if needs_version_check(host, cluster):
         with postcondition("the etcd version in the image is suitable"):
-            facts = host.etcd.read_facts("versions")
-            joins = host.name in (*cluster.diagnosis.joiners, *cluster.run.hosts(Role.RESTORED))
-            require(check_image_version(facts, cluster.survivor.surveyed, joins=joins))
-            note(host_binary_note(facts) or f"The image {facts.image} contains etcd {facts.machine.etcd_version}.")
+            verify_version(host, cluster)
 
 
 @step(21, "Back up the configuration", on=Role.AFFECTED, when=ACTS, parallel=True)
@@ -69,8 +58,7 @@ def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
     backup = cluster.backup.configuration
     with action("copy the configuration and have the copy fetched", otherwise=COPY_ADVICE) as executor:
         executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
-        if error := executor.attempt(operations.pod_log.save(host.facts, cluster.backup, "before")):
-            note(f"The pod's log could not be saved: {error}")
+        save_log(executor, host.facts, cluster, "before")
     with postcondition("the copy is intact and belongs to this member"):
         # Do not compare with the current files: a resumed recovery has edited them since the copy was made.
         require(check_copy_intact(host, backup))
@@ -99,6 +87,38 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
                 f"The copy is at revision {copied}. The survey read {surveyed}."
             )
             record_backup(backup, None, f"revision {copied}")
+
+
+# The details of the steps above
+
+
+def history_of(host: Host, cluster: Cluster) -> dict[str, bool]:
+    """Return what the marker records about the host's past. An abort must leave a removed member fenced, for example."""
+    return {
+        "removed": host.name in cluster.diagnosis.stale_members,
+        "lost": cluster.run.has_lost_marker(host.name),
+        "foreign": host.name in cluster.diagnosis.stopped_after_abort,
+    }
+
+
+def provide_tools(executor: Executor, host: Host, cluster: Cluster) -> None:
+    """Extract etcd and etcdctl if they are in an image. A failure is only noted on a host that can do without them."""
+    facts, extract = host.facts, operations.image_tools.extract_tools(host.facts)
+    if (
+        facts.has_data
+        or cluster.diagnosis.restore
+        or (facts.version_unconfirmed and needs_version_check(host, cluster))
+    ):
+        executor.apply(extract)
+    elif error := executor.attempt(extract):
+        note(f"etcd and etcdctl could not be extracted from the image, but are not needed now: {error}")
+
+
+def verify_version(host: Host, cluster: Cluster) -> None:
+    """Read the version of the extracted etcd, and require that it suits the cluster."""
+    facts, joins = host.etcd.read_facts("versions"), host.name in cluster.run.hosts(Role.INCOMING)
+    require(check_image_version(facts, cluster.survivor.surveyed, joins=joins))
+    note(host_binary_note(facts) or f"The image {facts.image} contains etcd {facts.machine.etcd_version}.")
 
 
 def needs_version_check(host: Host, cluster: Cluster) -> bool:

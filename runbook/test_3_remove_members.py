@@ -1,13 +1,15 @@
-"""Stage 3: take the other members out of the cluster."""
+"""Stage 3: take the other members out of service. The forced start then drops them from the member list."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
 
 from requorum.api import (
     ACTS,
     LOST,
+    Change,
     Cluster,
     Host,
-    HostFacts,
     Role,
     Verdict,
     action,
@@ -27,17 +29,12 @@ def test_fence(host: Host, cluster: Cluster) -> None:
     """Stop etcd and keep it stopped across reboots. Emptied peers would bootstrap a cluster while the survivor is down.
 
     A member with data may have regained quorum with hosts that were unreachable in the survey. It is not stopped then.
-    In a restore, the first host's step stops all hosts at once, even without `-n`: a pod can take a minute to stop.
     """
     with precondition("quorum has not returned since the survey"):
         if cluster.diagnosis.verdict is Verdict.LOST and host.facts.has_data:
             require(check_quorum_still_lost(cluster))
     with action("fence the host and stop etcd") as executor:
-        executor.apply_concurrently(
-            change
-            for facts in fenced_by(host, cluster)
-            for change in (*operations.fence.fence_host(facts), *liveness_probe.remove_probe(facts))
-        )
+        executor.apply_concurrently(fence_changes(host, cluster))
     with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
         wait_until(host.etcd.is_fenced, timeout=30)
     with postcondition("the fence is on disk, so it outlasts a reboot"):
@@ -52,14 +49,19 @@ def test_list_only_survivor(host: Host) -> None:
         executor.apply(operations.etcd.list_only_itself(host.etcd.read_facts("conf")))
     with postcondition("initial-cluster lists only the survivor"):
         config = host.etcd.conf
-        assert (
-            set(config.initial_cluster) == config.single_member_cluster
-        )  # A member may have several peer URLs, in any order.
+        assert set(config.initial_cluster) == config.single_member_cluster  # It may have several peer URLs.
 
 
-def fenced_by(host: Host, cluster: Cluster) -> list[HostFacts]:
-    """Return the hosts that step 30 fences when it runs for this host."""
-    diagnosis = cluster.diagnosis
-    if diagnosis.restore is None or diagnosis.survivor not in diagnosis.others:
-        return [host.facts]
-    return [facts for facts in cluster.reached if facts.name in diagnosis.others and host.name == diagnosis.survivor]
+# The details of the steps above
+
+
+def fence_changes(host: Host, cluster: Cluster) -> Iterator[Change]:
+    """Yield the changes that fence the host, and that keep a liveness probe from killing etcd when it joins later.
+
+    In a restore, the first host's step fences all hosts at once, because each can take a minute to stop.
+    """
+    diagnosis, hosts = cluster.diagnosis, [host.facts]
+    if diagnosis.restore is not None and diagnosis.survivor in diagnosis.others:
+        hosts = [one for one in cluster.reached if one.name in diagnosis.others and host.name == diagnosis.survivor]
+    for facts in hosts:
+        yield from (*operations.fence.fence_host(facts), *liveness_probe.remove_probe(facts))

@@ -8,8 +8,11 @@ from requorum.api import (
     FROM_SURVIVOR,
     LOST,
     NOSPACE,
+    Change,
     Cluster,
+    Executor,
     Host,
+    HostFacts,
     Role,
     V2Store,
     Verdict,
@@ -29,16 +32,20 @@ from requorum.api import (
     nospace_remedy,
     not_compared_note,
     note,
+    note_each,
     operations,
     paths,
     postcondition,
     precondition,
     require,
+    save_log,
     seconds_to_load,
     step,
     wait_for,
     wait_until_writable,
 )
+
+UNACKNOWLEDGED = "They may include writes that timed out for the client, or that the lost majority overwrote."
 
 
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
@@ -62,12 +69,7 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
         executor.apply(liveness_probe.remove_probe(host.facts))
     with postcondition("etcd is stopped", otherwise=host.etcd.unexpected_start_advice):
         wait_for(host.etcd.leftover_processes, [], timeout=30)
-        runtime = host.facts.unit.runtime
-        if runtime.kind == "static-pod":
-            manifest = runtime.profile.manifest
-            assert not host.file(manifest).exists, f"{manifest} is back, so the pod will start."
-        else:
-            assert not host.service(runtime.unit).is_running, f"{runtime.unit} is active."
+        assert not host.etcd_service.is_running, f"{host.etcd_service.name} is active."
 
 
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
@@ -84,10 +86,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
     ):
         expected = cluster.expected_state(data)
     if expected and data.tail and data.tail.count:
-        note(
-            f"Keeping the uncommitted WAL entries: {data.tail.description}. "
-            "They may include writes that timed out for the client, or that the lost majority overwrote."
-        )
+        note(f"Keeping the uncommitted WAL entries: {data.tail.description}. {UNACKNOWLEDGED}")
     with action(
         "commit the WAL, after testing the result on a copy in a sandbox etcd",
         otherwise=f"{commit_wal_advice()}\n{host.etcd.unexpected_start_advice}",
@@ -96,9 +95,8 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
     with postcondition("the WAL is intact, and every entry that must be kept is committed"):
         result = host.etcd.data if executor.began else data
         assert not result.error, result.error
-        assert (result.commit or 0) >= (data.last_keepable_index if keep_tail else data.last_committed), (
-            result.description
-        )
+        last_kept = data.last_keepable_index if keep_tail else data.last_committed
+        assert (result.commit or 0) >= last_kept, result.description
         if expected and host.file(paths.NO_TOOLS).exists:
             note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
 
@@ -118,17 +116,8 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         require(cluster.check_survivor_data())
     with action("start etcd with --force-new-cluster") as executor:
         executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
-        if host.name in cluster.run.hosts(Role.KUBEADM_SURVIVOR):
-            note(
-                f"The kubelet stays stopped until step {47.5 if cluster.run.hosts(Role.BUMPED) else 44}, "
-                "and the control plane until step 47.7. "
-                "If this run ends before that, run the same command again."
-            )
-        facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that steps 32 and 36 have edited.
-        leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
-        executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins))
-        if error := executor.attempt(operations.pod_log.save(facts, cluster.backup, "forced-start")):
-            note(f"The log of the forced start could not be saved: {error}")
+        note_each([host.facts.advisor.forced_start_note])
+        start_forced(executor, host, cluster)
     with postcondition(
         "etcd is running with --force-new-cluster",
         otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
@@ -141,7 +130,7 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         assert host.file(paths.FORCE_MARKER).is_file, f"{paths.FORCE_MARKER} is missing."
 
 
-@step(43, "Remove leftover learners", on=Role.SURVIVOR, when=LOST)
+@step(43, "Remove any leftover learners", on=Role.SURVIVOR, when=LOST)
 def test_remove_learners(host: Host) -> None:
     """A forced start of etcd 3.4 or 3.5 keeps learners, and no learner can be added while another exists."""
     with action("remove every other member") as executor:
@@ -150,31 +139,25 @@ def test_remove_learners(host: Host) -> None:
         assert host.etcd.member_names() == [host.facts.conf.name]
 
 
-@step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=FROM_SURVIVOR)
+@step(44, "Remove any --force-new-cluster", on=Role.SURVIVOR, when=FROM_SURVIVOR)
 def test_restart_without_force(host: Host, cluster: Cluster) -> None:
     """If the flag stayed, the next start would drop every member that has joined by then.
 
-    The process keeps running if step 47.5 or 58.5 restarts it, which spares clients a second election. Either way a write
-    verifies the forced start: the removals are not committed if etcd is killed before its election.
-    A voter that has joined in the meantime stays a member.
+    Each restart interrupts writes. If a later step has to restart etcd anyway, this step only removes the flag. That is
+    the usual case. A write then verifies the forced start, because the removal of the other members is not committed
+    until etcd has elected itself.
     """
     facts = host.facts
     with action("remove --force-new-cluster, and restart etcd unless a later step does") as executor:
-        executor.apply(operations.bump.settle(facts))
-        executor.apply(operations.etcd.leave_running_without_force(facts))
+        executor.apply(remove_force_flag(facts))
         current = host.etcd.read_facts("unit", "process")
         keeps_running = is_restarted_later(cluster, current)
         if not keeps_running:
             executor.apply(operations.etcd.restart_if_forced(current, seconds_to_load(facts)))
-        executor.apply(operations.etcd.disarm_nospace(facts))
-    if has_alarm(facts, NOSPACE):
-        note(nospace_note(facts.conf))
-    if keeps_running:
-        with postcondition("--force-new-cluster is not configured, so no later start uses it"):
-            require(check_not_forced(replace(current, processes=())))
-    else:
-        with postcondition("--force-new-cluster is neither configured nor in use"):
-            require(check_not_forced(host.etcd.read_facts("unit", "process")))
+        disarm_nospace(executor, facts)
+    with postcondition("--force-new-cluster is not configured, and not in use unless a later step restarts etcd"):
+        current = replace(current, processes=()) if keeps_running else host.etcd.read_facts("unit", "process")
+        require(check_not_forced(current))
     with postcondition(
         "the survivor accepts writes",
         otherwise=f"Read etcd's log:\n{host.etcd.log_command}\nIf it reports NOSPACE:\n{nospace_remedy(facts.conf)}",
@@ -201,7 +184,7 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
             note(skipped)
 
 
-@step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=FROM_SURVIVOR)
+@step(46, "Correct any outdated peer URLs", on=Role.SURVIVOR, when=FROM_SURVIVOR)
 def test_peer_urls(host: Host, cluster: Cluster) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address.
 
@@ -215,3 +198,26 @@ def test_peer_urls(host: Host, cluster: Cluster) -> None:
         assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
         if any(one.move for one in cluster.reached):
             assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.reached)
+
+
+# The details of the steps above
+
+
+def start_forced(executor: Executor, host: Host, cluster: Cluster) -> None:
+    """Start etcd with the flag, and keep the log of that start."""
+    facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that was edited since the survey.
+    leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
+    executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins))
+    save_log(executor, facts, cluster, "forced-start")
+
+
+def remove_force_flag(facts: HostFacts) -> list[Change]:
+    """Make the next start a normal one. If a revision bump was interrupted, the data is put in order first."""
+    return [*operations.bump.settle(facts), *operations.etcd.leave_running_without_force(facts)]
+
+
+def disarm_nospace(executor: Executor, facts: HostFacts) -> None:
+    """Disarm a NOSPACE alarm of the old cluster, with which the survivor would refuse writes."""
+    executor.apply(operations.etcd.disarm_nospace(facts))
+    if has_alarm(facts, NOSPACE):
+        note(nospace_note(facts.conf))

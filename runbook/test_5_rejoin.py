@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from requorum.api import (
     ACTS,
     FROM_SURVIVOR,
     Authority,
+    ClientHost,
     Cluster,
+    EtcdMember,
+    Executor,
     Host,
     Learner,
     Role,
@@ -27,6 +28,11 @@ from requorum.api import (
     wait_until,
 )
 
+JOIN_ADVICE = (
+    "Correct the fault on the host (see docs/guides/outage.md), then rerun.\n"
+    "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
+)
+
 
 @step(50, "Move the old data aside", on=Role.NEW_MEMBERS, when=ACTS, parallel=True)
 def test_move_data_aside(host: Host, cluster: Cluster) -> None:
@@ -36,12 +42,10 @@ def test_move_data_aside(host: Host, cluster: Cluster) -> None:
     with action("move the contents of the data directory aside") as executor:
         executor.apply(operations.etcd.move_data_aside(host.facts, cluster.recovery))
     with postcondition("the data directory contains nothing that etcd would read"):
-        conf = host.facts.conf
-        for directory in filter(None, (conf.data_dir, conf.own_wal_dir)):
-            if directory == conf.data_dir or host.file(directory).is_directory:
-                entries = host.check_output("ls -A %s", directory).splitlines()  # `listdir` would miss dotfiles
-                left = [name for name in entries if name != "lost+found" and not name.startswith(paths.BACKUP_STEM)]
-                assert not left, f"{directory} contains {', '.join(left)}."
+        for directory in data_directories(host):
+            entries = host.check_output("ls -A %s", directory).splitlines()  # `listdir` would miss dotfiles
+            left = [name for name in entries if name != "lost+found" and not name.startswith(paths.BACKUP_STEM)]
+            assert not left, f"{directory} contains {', '.join(left)}."
 
 
 @step(51, "Join the cluster", on=Role.JOINERS, when=ACTS)
@@ -52,57 +56,32 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     If any member is older than etcd 3.4.14, a learner would break a later forced start. The host is then added as a
     voter, once everything else is ready for its start.
     """
-    survivor, learner = cluster.survivor, Learner(cluster, host.etcd)
-    members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
-    otherwise = (
-        "Correct the fault on the host (see docs/guides/outage.md), then rerun.\n"
-        "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
-    )
-    # On a healthy cluster the members already connect with these certificates, so no earlier step would fix a fault.
-    is_final = cluster.is_outage_assumed and not authority.kinds(host.etcd)
+    survivor, join = cluster.survivor, Join(host.etcd, cluster, authority)
     with precondition("etcd is running on the survivor", after=44):
         assert survivor.processes
-    with precondition("the host's certificates are valid", after=None if is_final else 39):
+    with precondition("the host's certificates are valid", after=None if join.has_final_certificates else 39):
         require(authority.problems_now(host.etcd))
-    with precondition("the survivor accepts the host's peer certificate", after=None if is_final else 44):
+    with precondition(
+        "the survivor accepts the host's peer certificate", after=None if join.has_final_certificates else 44
+    ):
         require(authority.check_accepted_by(host.etcd, survivor))
     with action(
         "add the member, configure it, remove its fence, start it, and promote it once it has caught up",
-        otherwise=otherwise,
-        rollback=partial(roll_back_join, host.etcd, cluster),
+        otherwise=JOIN_ADVICE,
+        rollback=join.roll_back,
     ) as executor:
-        # It may have been an earlier run's survivor. Step 50 has moved a new member's WAL.
-        if host.facts.machine.saved_segment:
-            executor.apply(operations.etcd.restore_wal_for_rejoin(host.etcd.read_facts("machine")))
-        executor.apply(operations.membership.add_learner(survivor.surveyed, host.facts, members))
-        if host.name not in cluster.diagnosis.others:
-            executor.apply(operations.etcd.stop_failing_pod(host.facts))
-        executor.apply(operations.etcd.clear_leftover_force(host.facts))
-        listed = survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members_for_joiner(host.etcd.read_facts("conf"), listed))
-        executor.apply(operations.etcd.give_directories(host.facts))
-        executor.apply(operations.fence.unfence_host(host.facts))
-        executor.apply(operations.membership.add_voter(survivor.surveyed, host.facts, members))
-        # The host's old data is out of use now, so no abort needs the record that it was once forced.
-        executor.apply(operations.marker.remove_force_marker(host.facts, listed))
-        with showing_catch_up(cluster, host.etcd):
-            executor.apply(operations.etcd.start_joiner(host.facts, survivor.surveyed))
-            # Some services count as started before etcd is serving.
-            wait_for(learner.check_ready, [], timeout=30 + seconds_to_load(survivor.surveyed))
-        executor.apply(operations.membership.promote(survivor.surveyed, host.facts, members))
-        executor.attempt(host.client.after_join())  # Such as its API server. If this fails, step 56.5 tries again.
-    with postcondition("the member serves a linearizable read", otherwise=otherwise):
+        join.add_learner(executor)
+        join.configure(executor)
+        join.unfence(executor)
+        join.start_and_catch_up(executor)
+        join.promote(executor)
+    with postcondition("the member serves a linearizable read", otherwise=JOIN_ADVICE):
         wait_until(host.etcd.is_healthy, timeout=60)
-    with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=otherwise):
-        runtime = host.facts.unit.runtime
-        if runtime.kind == "static-pod":
-            assert host.file(runtime.profile.manifest).is_file, f"{runtime.profile.manifest} is missing."
-        else:
-            assert host.service(runtime.unit).is_running, f"{runtime.unit} is not active."
-            assert host.service(runtime.unit).is_enabled, f"{runtime.unit} is not enabled."
-    # After step 58.5 this member may be the leader, so it has to be compared before that.
-    if cluster.run.hosts(Role.RESTARTED_LAST) or not cluster.is_compared_next(host.name):
-        with postcondition("the member is in the survivor's cluster and has the same data", otherwise=otherwise):
+    with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=JOIN_ADVICE):
+        assert host.etcd_service.is_running, f"{host.etcd_service.name} is not active."
+        assert host.etcd_service.is_enabled, f"{host.etcd_service.name} is not enabled."
+    if join.needs_comparison:
+        with postcondition("the member is in the survivor's cluster and has the same data", otherwise=JOIN_ADVICE):
             wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
 
 
@@ -121,3 +100,66 @@ def test_restart_survivor(host: Host, cluster: Cluster) -> None:
         wait_until(host.etcd.is_healthy, timeout=60)
     with postcondition("etcd is running without --force-new-cluster"):
         assert not host.etcd.is_forced(), "etcd is running with the flag."
+
+
+# The details of the steps above
+
+
+def data_directories(host: Host) -> list[str]:
+    """Return the data directory, and a separate WAL directory if one exists."""
+    data, wal = host.facts.conf.data_dir, host.facts.conf.own_wal_dir
+    return [data, wal] if wal and host.file(wal).is_directory else [data]
+
+
+class Join:
+    """The operations that make one host a member, in the order of their use."""
+
+    def __init__(self, etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
+        self.etcd, self.cluster = etcd, cluster
+        self.joiner, self.survivor = etcd.surveyed, cluster.survivor.surveyed
+        self.members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
+        self.has_final_certificates = cluster.is_outage_assumed and not authority.kinds(etcd)
+        """The cluster is healthy and already uses these certificates, so no earlier step would correct a fault."""
+
+    def add_learner(self, executor: Executor) -> None:
+        """Run `member add --learner`. A host that was an earlier run's survivor first gets its original WAL back."""
+        if self.joiner.machine.saved_segment:  # Read again, because a new member's WAL has been moved aside since.
+            executor.apply(operations.etcd.restore_wal_for_rejoin(self.etcd.read_facts("machine")))
+        executor.apply(operations.membership.add_learner(self.survivor, self.joiner, self.members))
+
+    def configure(self, executor: Executor) -> None:
+        """Set initial-cluster to the members and this host, and its state to `existing`. Give etcd its directories."""
+        if self.etcd.name not in self.cluster.diagnosis.others:  # It was not fenced.
+            executor.apply(operations.etcd.stop_failing_pod(self.joiner))
+        executor.apply(operations.etcd.clear_leftover_force(self.joiner))
+        self.listed = self.cluster.survivor.read_facts("members")
+        executor.apply(operations.etcd.list_members_for_joiner(self.etcd.read_facts("conf"), self.listed))
+        executor.apply(operations.etcd.give_directories(self.joiner))
+
+    def unfence(self, executor: Executor) -> None:
+        """Allow etcd to start."""
+        executor.apply(operations.fence.unfence_host(self.joiner))
+
+    def start_and_catch_up(self, executor: Executor) -> None:
+        """Start etcd, and wait until it has the survivor's data. A cluster without learners adds the member only now."""
+        executor.apply(operations.membership.add_voter(self.survivor, self.joiner, self.members))
+        # The host's old data is out of use now, so no abort needs the record that it was once forced.
+        executor.apply(operations.marker.remove_force_marker(self.joiner, self.listed))
+        with showing_catch_up(self.cluster, self.etcd):
+            executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor))
+            # Some services count as started before etcd is serving.
+            wait_for(Learner(self.cluster, self.etcd).check_ready, [], timeout=30 + seconds_to_load(self.survivor))
+
+    def promote(self, executor: Executor) -> None:
+        """Run `member promote`, and start the host's clients of etcd. If they fail, their own steps try again."""
+        executor.apply(operations.membership.promote(self.survivor, self.joiner, self.members))
+        executor.attempt(ClientHost(self.cluster.run, self.etcd.name).after_join())
+
+    def roll_back(self, executor: Executor) -> str:
+        """Remove and fence the member again. If it has cost the cluster its quorum, force the survivor once more."""
+        return roll_back_join(self.etcd, self.cluster, executor)
+
+    @property
+    def needs_comparison(self) -> bool:
+        """Whether its data cannot wait for the final comparison. It may become the leader when the survivor restarts."""
+        return bool(self.cluster.run.hosts(Role.RESTARTED_LAST)) or not self.cluster.is_compared_next(self.etcd.name)

@@ -6,7 +6,9 @@ from requorum.api import (
     ACTS,
     FROM_SURVIVOR,
     Cluster,
+    Executor,
     Host,
+    HostFacts,
     Role,
     V2Store,
     action,
@@ -38,9 +40,8 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
         listed = cluster.survivor.read_facts("members")
         executor.apply(operations.etcd.list_members(host.etcd.read_facts("conf"), listed))
     with postcondition("initial-cluster lists every member"):
-        assert {url for _, url in host.etcd.conf.initial_cluster} == {
-            url for m in listed.members for url in m.peer_urls
-        }
+        peer_urls = {url for member in listed.members for url in member.peer_urls}
+        assert {url for _, url in host.etcd.conf.initial_cluster} == peer_urls
 
 
 @step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
@@ -115,18 +116,27 @@ def test_finish_fetches(cluster: Cluster) -> None:
 def test_remove_marker(host: Host, cluster: Cluster) -> None:
     """Nothing is pending on this host any more."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
-        executor.apply(operations.image_tools.remove_tools(host.facts))
+        tool_removals = operations.image_tools.remove_tools(host.facts)
+        executor.apply(tool_removals)
         facts = host.etcd.read_facts("mark")
         remove_partial_copies(executor, facts)
-        if host.name in cluster.run.hosts(Role.FINAL_MEMBERS):
-            executor.apply(operations.marker.record_restore(facts, cluster.marker, cluster.reached))
-        # Only now: until that record exists, the staging directory is what shows that the cluster has started.
-        executor.apply(operations.restore.remove_staging(facts))
-        executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
+        finish_any_restore(executor, facts, cluster)
         executor.apply(
             operations.marker.remove_marker(facts, whole=cluster.ends_complete, reached=cluster.run.all_reached)
         )
     with postcondition("the host has neither a recovery marker nor extracted tools"):
         assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
-        if host.facts.unit.runtime.uses_image:
+        if tool_removals:
             assert not host.file(paths.TOOLS).exists, f"{paths.TOOLS} still exists."
+
+
+# The details of the steps above
+
+
+def finish_any_restore(executor: Executor, facts: HostFacts, cluster: Cluster) -> None:
+    """Record a finished restore on its members, and remove its files. After an ordinary recovery there are none."""
+    if facts.name in cluster.run.hosts(Role.FINAL_MEMBERS):
+        executor.apply(operations.marker.record_restore(facts, cluster.marker, cluster.reached))
+    # Only now: until that record exists, the staging directory is what shows that the cluster has started.
+    executor.apply(operations.restore.remove_staging(facts))
+    executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))

@@ -12,6 +12,7 @@ from requorum.api import (
     Cluster,
     Host,
     Role,
+    Roles,
     action,
     check_unmarked_survivor,
     liveness_probe,
@@ -22,10 +23,23 @@ from requorum.api import (
     precondition,
     remove_partial_copies,
     require,
+    role,
     step,
     wait_for,
     wait_until,
 )
+
+
+@role
+def marked_survivor(roles: Roles) -> set[str]:
+    """Select the survivor of the recovery that is rolled back, if it has the marker."""
+    return set(roles.hosts(Role.MARKED)) & {roles.rollback_plan.survivor}
+
+
+@role
+def marked_others(roles: Roles) -> set[str]:
+    """Select the other hosts that have the marker."""
+    return set(roles.hosts(Role.MARKED)) - set(roles.hosts(marked_survivor))
 
 
 @step(90, "Check that a rollback is possible", on=Role.CONTROL_NODE, when=ABORT, stage="9 abort")
@@ -90,7 +104,7 @@ def test_restore_configuration(host: Host) -> None:
         assert host.baseline.original.changed_files(host.etcd.conf) == []
 
 
-@step(95, "Start the survivor again", on=Role.ABORT_SURVIVOR, when=ABORT)
+@step(95, "Start the survivor if it was running", on=marked_survivor, when=ABORT)
 def test_start_survivor(host: Host) -> None:
     """Undo steps 23, 40, 52 and 53 before any other fence is removed, or emptied peers would bootstrap a cluster."""
     with action("start etcd if it was running before the recovery") as executor:
@@ -112,7 +126,7 @@ def test_restore_running_probe(host: Host) -> None:
             wait_until(host.etcd.is_healthy, timeout=60)
 
 
-@step(97, "Move the data back", on=Role.ABORT_OTHERS, when=ABORT, parallel=True)
+@step(97, "Move the data back", on=marked_others, when=ABORT, parallel=True)
 def test_move_data_back(host: Host) -> None:
     """Undo steps 50, 52 and 53. Step 50 precedes the point of no return only if the cluster has quorum and no member was removed.
 
@@ -127,7 +141,7 @@ def test_move_data_back(host: Host) -> None:
         assert not facts.moved_aside
 
 
-@step(98, "Remove the fence", on=Role.ABORT_OTHERS, when=ABORT, parallel=True)
+@step(98, "Restore the original fence state", on=marked_others, when=ABORT, parallel=True)
 def test_remove_fence(host: Host) -> None:
     """Undo steps 22 and 30. If step 51 removed a fence that existed before the recovery, restore that fence."""
     with action("restore the original fence state, and start etcd if it was running and has its data") as executor:
@@ -156,11 +170,12 @@ def test_restore_client_host(host: Host, former_clients: ClientBaselines) -> Non
 def test_remove_marker_after_abort(host: Host, cluster: Cluster) -> None:
     """Undo step 20, which ends the recovery. The backups are kept."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
-        executor.apply(operations.image_tools.remove_tools(host.facts))
+        tool_removals = operations.image_tools.remove_tools(host.facts)
+        executor.apply(tool_removals)
         remove_partial_copies(executor, host.facts)
         executor.apply(operations.restore.remove_upload(host.facts, cluster.backup.directory))
         executor.apply(operations.marker.remove_marker_after_abort(host.facts))
     with postcondition("the host has neither a recovery marker nor extracted tools"):
         assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
-        if host.facts.unit.runtime.uses_image:
+        if tool_removals:
             assert not host.file(paths.TOOLS).exists, f"{paths.TOOLS} still exists."

@@ -6,6 +6,7 @@ from requorum.api import (
     FROM_SURVIVOR,
     BumpCheck,
     Cluster,
+    Executor,
     Host,
     Role,
     action,
@@ -33,14 +34,7 @@ def test_bump_revision(host: Host, cluster: Cluster) -> None:
     with action(
         "stop etcd, replace its data with a copy at a higher revision, and start it", otherwise=bump.advice
     ) as executor:
-        try:
-            executor.apply(operations.fence.fence_host(host.etcd.read_facts("unit", "mark")))
-            require(bump.check_nothing_lost())
-            executor.apply(operations.bump.stage(facts, cluster.recovery, bump.record))
-            bumped_revision = bump.staged_revision()
-        except Exception:  # The old data is untouched, so the outage need not last until the next run.
-            executor.attempt(operations.bump.cancel(facts, cluster.recovery))
-            raise
+        bumped_revision = stop_and_bump_copy(executor, host, cluster, bump)
         executor.apply(operations.bump.swap(facts, cluster.recovery))
         executor.apply(operations.bump.start(facts))
     with postcondition("the survivor accepts writes", otherwise=host.etcd.log_advice):
@@ -57,3 +51,15 @@ def test_bump_revision(host: Host, cluster: Cluster) -> None:
         note(f"The revision is now {status.revision}. The data from before the bump is in {bump.old_data}.")
         if skipped:
             note(not_compared_note(skipped))
+
+
+def stop_and_bump_copy(executor: Executor, host: Host, cluster: Cluster, bump: BumpCheck) -> int:
+    """Stop etcd, make a copy of its data at a higher revision, and return that revision. A failure starts etcd again."""
+    try:
+        executor.apply(operations.fence.fence_host(host.etcd.read_facts("unit", "mark")))
+        require(bump.check_nothing_lost())
+        executor.apply(operations.bump.stage(host.facts, cluster.recovery, bump.record))
+        return bump.staged_revision()
+    except Exception:  # The old data is untouched, so the outage need not last until the next run.
+        executor.attempt(operations.bump.cancel(host.facts, cluster.recovery))
+        raise

@@ -86,7 +86,7 @@ def test_list_only_survivor_in_manifest(host: Host) -> None:
         assert config.get("initial-cluster-state") == "existing"
 
 
-@step(59, "Restore the liveness probe", on=Role.FINAL_PODS, when=ACTS, stage="6 finish")
+@step(59, "Restore the probe once all have joined", on=Role.FINAL_PODS, when=ACTS, stage="6 finish")
 def test_restore_probe(host: Host, cluster: Cluster) -> None:
     """Each edit restarts a pod, so they are made one at a time. Until every host is a member the probe may kill etcd."""
     if not cluster.ends_complete:

@@ -9,7 +9,22 @@ from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.remote import CONTROL_NODE_LABEL, LocalRunner
-from requorum.remote.testinfra import TestinfraHost
+from requorum.remote.testinfra import Service, TestinfraHost
+
+
+class _Manifest:
+    """A static pod with the attributes of testinfra's service. The kubelet runs it whenever its manifest is in place."""
+
+    def __init__(self, host: TestinfraHost, path: str) -> None:
+        self.name, self._file = path, host.file(path)
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self._file.exists)
+
+    @property
+    def is_enabled(self) -> bool:
+        return bool(self._file.is_file)
 
 
 class Host(TestinfraHost):
@@ -55,6 +70,12 @@ class Host(TestinfraHost):
         if not isinstance(facts, HostFacts):
             raise MissingFactError(self.name, "the facts of a host", "a host that was unreachable during the survey")
         return facts
+
+    @property
+    def etcd_service(self) -> Service | _Manifest:
+        """What starts etcd, with `name`, `is_running` and `is_enabled`. For the process itself, ask `etcd`."""
+        runtime = self.facts.unit.runtime
+        return _Manifest(self, runtime.active_manifest) if runtime.active_manifest else self.service(runtime.unit)
 
     @property
     def baseline(self) -> HostBaseline:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
@@ -139,6 +139,26 @@ class Role(str, Enum):
         return self.value
 
 
+class LocalRole(str):
+    """A role that is defined beside its steps, with `role`."""
+
+    name: str
+    select: Callable[[Roles], Collection[str]]
+
+
+def role(select: Callable[[Roles], Collection[str]]) -> LocalRole:
+    """Make a role from a function that returns host names. It is called often, and must not read from the hosts.
+
+    Example:
+        @role
+        def empty_hosts(roles: Roles) -> set[str]:
+            return {name for name, facts in roles.reached.items() if not facts.has_data}
+    """
+    made = LocalRole(f"@{select.__name__}")  # The prefix keeps it distinct from every `Role`.
+    made.name, made.select = select.__name__, select
+    return made
+
+
 @dataclass(frozen=True)
 class Roles:
     """Assigns roles to hosts, from the survey and the diagnosis."""
@@ -155,14 +175,12 @@ class Roles:
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
-        try:
-            wanted = Role(role)
-        except ValueError:
-            raise ValueError(f"expected a role ({', '.join(Role)}), found {role!r}") from None
-        chosen = self._by_role()[wanted]
+        chosen = role.select(self) if isinstance(role, LocalRole) else self._by_role().get(role)
+        if chosen is None:
+            raise ValueError(f"expected a role ({', '.join(Role)}), found {role!r}")
         return tuple(name for name in (CONTROL_NODE, *self.inventory.all_names) if name in chosen)
 
-    def _by_role(self) -> dict[Role, set[str]]:
+    def _by_role(self) -> dict[str, set[str]]:
         diagnosis, reached = self.diagnosis, self.reached
         survivor, affected = {diagnosis.survivor}, self._affected()
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.joiners}

@@ -60,6 +60,8 @@ class RuntimeAdvisor(Protocol[Facts]):
     """An edit of the settings restarts a running etcd."""
     forces_by_flag: ClassVar[bool] = False
     """Requorum's own forced start has `--force-new-cluster` on the command line."""
+    forced_start_note: ClassVar[str] = ""
+    """What else is stopped during a forced start, for the operator."""
     removes_probe: ClassVar[bool] = False
     """A recovery removes the liveness probe, if there is one."""
 

@@ -263,6 +263,11 @@ class RuntimeFacts:
         return self.unit.removesuffix(".service")
 
     @property
+    def active_manifest(self) -> str:
+        """Where the manifest has to be for the kubelet to run etcd; empty if a unit runs it."""
+        return self.profile.manifest if self.kind == "static-pod" else ""
+
+    @property
     def fence(self) -> str:
         """The path of Requorum's fence: a persistent drop-in, or the parked manifest."""
         if self.kind == "static-pod":

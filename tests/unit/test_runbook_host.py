@@ -12,13 +12,18 @@ from typing import Any
 
 import pytest
 
-from requorum.api import Host, Role, paths
+from requorum.api import Host, Role, Roles, paths, role, step
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.roles import CONTROL_NODE
+from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
+from requorum.plugin.site.errors import SiteError
+from requorum.plugin.site.placement import Shipped
 from requorum.plugin.steps.step import ATTRIBUTE
 from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
 from runbook import test_2_backup, test_5_rejoin
+from tests.unit.builders import emptied, inventory, leaderless, survey
 
 MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
 STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
@@ -79,3 +84,27 @@ def test_the_control_node_runs_commands_locally_and_has_no_etcd(tmp_path: Path) 
     for name in ("facts", "etcd", "client", "baseline"):
         with pytest.raises(MissingFactError, match="control node"):
             getattr(host, name)
+
+
+def test_a_pod_counts_as_started_and_enabled_while_its_manifest_is_in_place(tmp_path: Path) -> None:
+    manifest = tmp_path / "etcd.yaml"
+    host = local_host(unit=SimpleNamespace(runtime=SimpleNamespace(active_manifest=str(manifest))))
+    service = Host.etcd_service.fget(host)
+    assert (service.name, service.is_running, service.is_enabled) == (str(manifest), False, False)
+    manifest.touch()
+    assert (service.is_running, service.is_enabled) == (True, True)
+
+
+def test_a_role_beside_its_step_selects_hosts_in_inventory_order(tmp_path: Path) -> None:
+    @role
+    def survivor(roles: Roles) -> list[str]:
+        """It has the name of a shipped role, but other hosts."""
+        return sorted(roles.hosts(Role.OTHERS), reverse=True)
+
+    run = Run("recovery", inventory(), tmp_path, "r1", "eve@desk", 1, ())
+    run.survey = survey(leaderless(0), emptied(1), emptied(2))
+    run.diagnosis = diagnose(run.inventory, run.survey)
+    assert run.hosts(survivor) == run.inventory.host_names[1:]
+    assert survivor != Role.SURVIVOR
+    with pytest.raises(SiteError, match="only for shipped steps"):
+        Shipped({}, are_checks=False).define(step(41.5, on=survivor)(lambda: None))

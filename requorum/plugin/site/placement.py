@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.roles import Role
+from requorum.engine.roles import LocalRole, Role
 from requorum.plugin import ACTS, ALWAYS
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.steps.step import ATTRIBUTE, DECLARATION, Declaration, Step
@@ -105,6 +105,8 @@ def _title(function: Callable[..., object], given: str | None) -> str:
 
 
 def _role(given: str) -> Role:
+    if isinstance(given, LocalRole):
+        raise SiteError("@role is only for shipped steps. Use a wider role, and call skip() on the other hosts.")
     try:
         return Role.__members__.get(str(given).upper().replace(" ", "_")) or Role(given)
     except ValueError:

@@ -40,6 +40,10 @@ class KubeadmPod(StaticPod):
 
     implies_control_plane = True
     restarts_on_edit = True
+    forced_start_note = (
+        "The kubelet and the control plane stay stopped until etcd has restarted without --force-new-cluster. "
+        "If this run ends before that, run the same command again."
+    )
     forces_by_flag = True
     removes_probe = False
 

@@ -110,7 +110,9 @@ def test_a_former_survivor_joins_with_its_wal_moved_aside(
     etcd = SimpleNamespace(surveyed=surveyed, read_facts=lambda _: replace(surveyed, machine=seen(disk, shell)))
     authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: [])
     cluster = SimpleNamespace(
-        survivor=SimpleNamespace(processes=(1,)), diagnosis=SimpleNamespace(members=()), is_outage_assumed=False
+        survivor=SimpleNamespace(processes=(1,), surveyed=None),
+        diagnosis=SimpleNamespace(members=()),
+        is_outage_assumed=False,
     )
     with pytest.raises(FirstChangeError):
         test_5_rejoin.test_join(SimpleNamespace(facts=surveyed, etcd=etcd), cluster, authority)  # type: ignore[arg-type]

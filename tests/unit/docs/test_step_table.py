@@ -45,7 +45,7 @@ def table(directory: str) -> str:
     names = names_of(directory)
     rows = [
         f"| {step.number} | `{names[step.number]}` | {step.title} | "
-        f"{api.Role(step.on).name} | {WHEN[step.when]} | {'yes' if step.parallel else 'no'} |\n"
+        f"{step.on.name} | {WHEN[step.when]} | {'yes' if step.parallel else 'no'} |\n"
         for step in steps_of(directory)
     ]
     return "".join(["| Number | Name | Title | Hosts | When | Parallel |\n", "|---|---|---|---|---|---|\n", *rows])
