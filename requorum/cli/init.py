@@ -30,9 +30,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         epilog=_EXAMPLES,
     )
     source = parser.add_mutually_exclusive_group()
-    source.add_argument(
-        "--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory (INI or YAML)"
-    )
+    source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
     source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
     add = parser.add_argument
     add("-o", "--output", metavar="FILE", type=path_argument, default="requorum.yaml", help="default: %(default)s")

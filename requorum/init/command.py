@@ -9,13 +9,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from requorum import invocation
-from requorum.init import output, summary
+from requorum.init import output
 from requorum.init.draft import Draft, DraftHost, is_unprivileged, template
 from requorum.init.errors import InitError
 from requorum.init.from_ansible import draft_from_ansible
 from requorum.init.from_host import draft_from_host
 from requorum.init.probe import Probe, apply_probes, probe_all
-from requorum.init.render import render
+from requorum.init.render import describe, render
 from requorum.init.target import parse_target
 from requorum.inventory import InventoryProblem, Ssh
 from requorum.inventory.address import name_fault
@@ -87,7 +87,7 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))
     commands = (f"{check}      # changes nothing", f"{plan}       # changes nothing", recover)
     output.create(request.output, _valid_text(draft, cluster, commands))
-    say(summary.describe(draft, cluster, request.output, probes, check))
+    say(describe(draft, cluster, request.output, probes, check))
 
 
 def default_cluster(request: Request) -> str:

@@ -12,3 +12,7 @@ class InitError(Exception):
 
 class MemberListError(InitError):
     """The member list could not be read from the host."""
+
+
+class NeedsAnsibleError(InitError):
+    """Only Ansible itself can read the inventory or the file."""

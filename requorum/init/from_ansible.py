@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import difflib
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from requorum.init.ansible.bastion import route_through_bastion
 from requorum.init.ansible.config import read_defaults
 from requorum.init.ansible.login import Translator, is_true
-from requorum.init.ansible.source import Source, read_source
+from requorum.init.ansible.program import load_source
+from requorum.init.ansible.source import Source
 from requorum.init.ansible.variables import Resolver
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import InitError
 from requorum.inventory import MAX_HOSTS, Ssh
 from requorum.inventory.address import canonical_address
 from requorum.platforms.ansible.inventory import GROUP
+
+_BASTION = "bastion"
+"""kubespray looks for a host of this name. Its examples put that host in a group of the same name."""
+
 
 _MAX_LISTED = 8
 
@@ -35,7 +40,7 @@ def draft_from_ansible(
 
     Raises InitError.
     """
-    source = read_source(path)
+    source = load_source(path)
     resolver, names = Resolver(source), source.hosts_of(group)
     if not names:
         raise _no_hosts_error(source, group)
@@ -56,13 +61,13 @@ def draft_from_ansible(
         notes.append(f"{error} Its login settings were not copied.")
     translator = Translator(options, defaults, path.absolute().parent, cache(key_fault))
     hosts = {name: translator.host(name, resolver.variables(name)) for name in wanted}
-    hosts, route_notes = route_through_bastion(hosts, source, resolver, translator)
+    hosts, route_notes = _route_through_bastion(hosts, source, resolver, translator)
     notes += route_notes
     machines: dict[tuple[str, int], DraftHost] = {}
     for name, host in hosts.items():  # Ansible may know one machine under a name for each of its roles
         same = machines.setdefault((canonical_address(host.address), host.ssh.port or 22), host)
         hosts[name] = host if name in names else same
-    notes += [f"{reason} Any login settings in it were not copied." for reason in resolver.skipped]
+    notes += source.notes
     notes += [
         note if len(affected) == len(wanted) else f"{_listed(affected)}: {note}"
         for note, affected in translator.notes.items()
@@ -73,7 +78,7 @@ def draft_from_ansible(
         etcd=etcd,
         masters=tuple(dict.fromkeys(hosts[name].name for name in masters)),
         clients=tuple(host for host in dict.fromkeys(hosts.values()) if host not in etcd),
-        ansible_inventory=path.absolute() if group == GROUP and os.path.isfile(path) else None,
+        ansible_inventory=path.absolute() if group == GROUP and source.is_static and os.path.isfile(path) else None,
         notes=tuple(notes),
     )
     return draft, translator.password_options
@@ -96,3 +101,33 @@ def _no_hosts_error(source: Source, group: str) -> InitError:
 def _listed(names: Sequence[str]) -> str:
     rest = len(names) - _MAX_LISTED
     return ", ".join(names[:_MAX_LISTED]) + (f" and {rest} more" if rest > 0 else "")
+
+
+def _route_through_bastion(
+    hosts: Mapping[str, DraftHost], source: Source, resolver: Resolver, translator: Translator
+) -> tuple[dict[str, DraftHost], list[str]]:
+    """Return the hosts with the inventory's bastion, if it has one, as their jump host, and the notes to review."""
+    names = [_BASTION] if _BASTION in source.hosts else source.hosts_of(_BASTION)
+    if not names:
+        return dict(hosts), []
+    # The command line's user and key are those of the etcd hosts, so they do not override the bastion's.
+    name, own = names[0], replace(translator, options=Ssh(), notes={})
+    bastion = own.host(name, resolver.variables(name))
+    if bastion.is_guess:
+        return dict(hosts), [f"The address of the bastion {name} is unknown. Set `ssh.jump_host` yourself."]
+    bastion = replace(bastion, ssh=replace(bastion.ssh, user=bastion.ssh.user or translator.options.user))
+    which = f"the first of the {len(names)} bastions" if names[1:] else "the bastion"
+    notes = [f"The hosts are reached through {which}, {bastion.login}. To connect directly, remove `jump_host`."]
+    if own.notes:
+        notes.append(f"Not all variables of {name} could be copied. Check the user and port in `jump_host`.")
+    key = bastion.ssh.identity_file
+    if key and any(host.ssh.identity_file != key for host in hosts.values()):
+        notes.append(
+            f"{name} has its own key, {key}. Set it as the IdentityFile of {bastion.address} in ~/.ssh/config."
+        )
+
+    def route(host: DraftHost) -> DraftHost:
+        is_bastion = (host.address, host.ssh.port or 22) == (bastion.address, bastion.ssh.port or 22)
+        return host if is_bastion else replace(host, ssh=replace(host.ssh, jump_host=bastion.login))
+
+    return {one: route(host) for one, host in hosts.items()}, notes

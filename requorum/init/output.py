@@ -4,27 +4,23 @@ from __future__ import annotations
 
 import os
 import secrets
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from requorum.init.errors import InitError
 from requorum.inventory import InventoryError, InventoryProblem, load
+from requorum.inventory.document import MAX_BYTES
 
 
 def find_problems(text: str) -> tuple[InventoryProblem, ...]:
     """Return what the loader rejects in an inventory whose paths are all absolute."""
+    if len(text.encode()) > MAX_BYTES:
+        raise InitError(f"The inventory would be larger than the limit of {MAX_BYTES} bytes.", "List fewer hosts.")
     try:
-        with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
-            path = Path(directory, "inventory.yaml")
-            path.write_text(text, encoding="utf-8")
-            load(path)
+        load(Path("inventory.yaml"), text.encode())
     except InventoryError as error:
         return error.problems
-    except OSError as error:
-        found = f"The inventory cannot be validated in a temporary directory: {error.strerror or error}."
-        raise InitError(found, "Set TMPDIR to a directory that has free space.") from None
     return ()
 
 

@@ -48,11 +48,11 @@ __all__ = [
 ]
 
 
-def load(path: Path) -> Inventory:
+def load(path: Path, data: bytes | None = None) -> Inventory:
     """Read and validate an inventory, without contacting a host or resolving a name.
 
     Relative paths in the file start at its directory, and `~` and `$NAME` are expanded. Raises InventoryError if the
-    file is missing or not YAML, or with the problems of all invalid fields.
+    file is missing or not YAML, or with the problems of all invalid fields. `data` stands for the content of the file.
     """
-    data = read(path)
+    data = read(path) if data is None else data
     return replace(read_inventory(path, hashlib.sha256(data).hexdigest(), compose(path, data)), source=data)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import pwd
-import signal
 import subprocess
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+
+from requorum.inventory.process import run_detached
 
 SYSTEM_CONFIG = Path("/etc/ssh/ssh_config")
 
@@ -76,32 +77,25 @@ def sets_user(name: str, arguments: Sequence[str], deadline: float) -> bool:
 def _run(name: str, arguments: Sequence[str], deadline: float) -> Options:
     by_hand = f"To see how ssh reads its configuration, run:\nssh -G {name}"
     try:
-        # A session of its own, so that a hanging `Match exec` command can be killed with it.
-        process = subprocess.Popen(
-            ["ssh", "-G", "-T", *arguments, "--", name],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
-        )  # fmt: skip
+        process = run_detached(["ssh", "-G", "-T", *arguments, "--", name], max(0.0, deadline - time.monotonic()))
     except OSError as error:
         raise SshConfigError(
             "the OpenSSH client on the control node, to read ssh_config",
             "no `ssh` in PATH" if isinstance(error, FileNotFoundError) else f"`ssh` does not start: {error.strerror}",
             "Install the package openssh-client (Debian, Ubuntu) or openssh-clients (RHEL, Fedora).",
         ) from None
-    with process:
-        try:
-            out, err = process.communicate(timeout=max(0.0, deadline - time.monotonic()))
-        except subprocess.TimeoutExpired:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            advice = f"Check the `Match exec` commands and CanonicalizeHostname in ssh_config. {by_hand}"
-            raise SshConfigError("the settings from `ssh -G`", "it timed out", advice) from None
+    except subprocess.TimeoutExpired:
+        advice = f"Check the `Match exec` commands and CanonicalizeHostname in ssh_config. {by_hand}"
+        raise SshConfigError("the settings from `ssh -G`", "it timed out", advice) from None
     options: dict[str, tuple[str, ...]] = {}
-    for line in os.fsdecode(out).splitlines():
+    for line in os.fsdecode(process.stdout).splitlines():
         keyword, _, value = line.partition(" ")
         options[keyword.lower()] = (*options.get(keyword.lower(), ()), value)
     if process.returncode == 0 and "hostname" in options:
         return options
-    output = "; ".join(err.decode(errors="replace").strip().splitlines()) or f"exit code {process.returncode}"
+    output = (
+        "; ".join(process.stderr.decode(errors="replace").strip().splitlines()) or f"exit code {process.returncode}"
+    )
     advice = f"Correct ~/.ssh/config or {SYSTEM_CONFIG}. {by_hand}"
     if "jumphost loop" in output:
         advice = f"A ProxyJump may lead to itself. Set `ProxyJump none` for the jump host. {by_hand}"

@@ -1,1 +1,1 @@
-"""Read hosts and their connection settings from an Ansible inventory, by Ansible's rules but without running it."""
+"""Read hosts and their connection settings from an Ansible inventory, with or without Ansible installed."""

@@ -6,24 +6,18 @@ No error shows a file's content, because any line may contain a password.
 from __future__ import annotations
 
 import os
-import re
 import stat
 from dataclasses import dataclass
 from pathlib import Path
 
 import yaml
 
-from requorum.init.errors import InitError
+from requorum.init.errors import InitError, NeedsAnsibleError
 from requorum.parsing import bounded_yaml
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
-from requorum.platforms.ansible.inventory import VAULT
+from requorum.platforms.ansible.inventory import VAULT, YAML_SUFFIXES
 from requorum.platforms.ansible.reader import MAX_BYTES
-
-YAML_SUFFIXES = ("", ".yml", ".yaml", ".json")
-"""In the order in which Ansible looks for a file of variables."""
-_QUOTED_CONTENT = re.compile(r"(?:(?<=alias)|(?<=tag)|(?<=anchor)|(?<=handle)) ['\"].*")
-"""An unquoted password that begins with `*`, `!` or `&`, as PyYAML's messages show it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +48,7 @@ def read_text(path: Path) -> str:
     if len(data) > MAX_BYTES:
         raise InitError(f"{path} is larger than the limit of {MAX_BYTES >> 20} MiB.")
     if data.startswith(VAULT.encode()):
-        raise InitError(f"{path} is encrypted with ansible-vault.")
+        raise NeedsAnsibleError(f"{path} is encrypted with ansible-vault.")
     return data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
 
 
@@ -65,7 +59,7 @@ def parse_yaml(path: Path, text: str) -> object:
         return bounded_yaml.load(text, loader=_Loader)
     except NO_YAML as error:
         line, found = locate_error(text, error)
-        raise InitError(f"{path}:{line}: expected YAML, found {_QUOTED_CONTENT.sub('', found)}.") from None
+        raise InitError(f"{path}:{line}: expected YAML, found {found}.") from None
     except (RecursionError, ValueError, OverflowError, LookupError):
         raise InitError(f"{path}: invalid YAML: a malformed value, or nesting that is too deep.") from None
 

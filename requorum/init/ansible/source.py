@@ -6,23 +6,24 @@ import ast
 import os
 import re
 import warnings
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from shlex import quote
 
-from requorum.init.ansible.files import YAML_SUFFIXES, parse_yaml, read_text
-from requorum.init.errors import InitError
+from requorum.init.ansible.files import parse_yaml, read_text
+from requorum.init.errors import InitError, NeedsAnsibleError
 from requorum.parsing.host_patterns import PatternError, expand
 from requorum.platforms.ansible import ini
 from requorum.platforms.ansible.groups import MalformedError
+from requorum.platforms.ansible.inventory import YAML_SUFFIXES
 
 Variables = dict[str, object]
 
 MAX_ENTRIES = 100_000
 """The limit on groups and hosts, each counted as often as it is listed. Ranges and aliases multiply them."""
 
-_SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
 _YAML_KEY = re.compile(r"^[\w-]+:(\s|$)", re.MULTILINE)
 _PORT = re.compile(r"(?:\[.+\]|(?:[^:\[\]]|\[[^\]]*\])*):([0-9]{1,9})")
 
@@ -44,6 +45,12 @@ class Source:
     groups: dict[str, Group] = field(default_factory=lambda: {"all": Group(), "ungrouped": Group()})
     hosts: dict[str, Variables] = field(default_factory=dict)
     """Every host, with the variables that the file sets on it directly."""
+    is_resolved: bool = False
+    """Ansible has read the inventory, so `hosts` has all variables of each host."""
+    is_static: bool = True
+    """The inventory is one plain file, which a recovery could edit."""
+    notes: list[str] = field(default_factory=list)
+    """What could not be read, for the operator to review."""
     _entries: int = 0
 
     def hosts_of(self, name: str) -> list[str]:
@@ -59,6 +66,12 @@ class Source:
         """Return the group with this name, creating it if necessary."""
         self._count(1)
         return self.groups.setdefault(name, Group())
+
+    def add_children(self, name: str, children: Iterable[str]) -> None:
+        """Make these groups children of another, creating any that does not exist."""
+        for child in children:
+            self.add_group(child)
+            self.add_group(name).children[child] = None
 
     def add_hosts(self, group: str, pattern: str, variables: Variables) -> None:
         """Add the hosts of a pattern to a group. Raises PatternError."""
@@ -77,27 +90,23 @@ class Source:
 
 def read_source(path: Path) -> Source:
     """Read an inventory in INI, YAML or JSON format. Raises InitError."""
-    export = f"Export it with this command, and give that file:\n  ansible-inventory -i {quote(str(path))} --list -y > hosts.yml"
     if os.path.isdir(path):
-        raise InitError(f"{path} is a directory. Give the file in it that lists the etcd hosts.")
-    try:
-        text = read_text(path)
-    except InitError as error:
-        raise InitError(*error.args, *[export] * ("ansible-vault" in str(error))) from None
+        raise NeedsAnsibleError(f"{path} is a directory.")
+    text = read_text(path)
     if text.startswith("#!"):
-        raise InitError(f"{path} is a dynamic inventory, which Requorum does not run.", export)
+        raise NeedsAnsibleError(f"{path} is a dynamic inventory.")
     data: object = None
     if path.suffix in YAML_SUFFIXES:
         try:
             data = parse_yaml(path, text)
         except InitError:
-            is_ini = any(_SECTION.fullmatch(line.strip()) for line in text.splitlines())
+            is_ini = any(ini.SECTION.fullmatch(line.strip()) for line in text.splitlines())
             if not is_ini and (path.suffix or _YAML_KEY.search(text)):
                 raise
     if not isinstance(data, dict):
         return _from_ini(path, text)
     if "plugin" in data or "_meta" in data:
-        raise InitError(f"{path} belongs to a dynamic inventory, which Requorum does not run.", export)
+        raise NeedsAnsibleError(f"{path} belongs to a dynamic inventory.")
     if isinstance(data.get("cluster"), str) and "etcd" in data:
         raise InitError(f"{path} is already a Requorum inventory. Run:", f"  requorum check -i {quote(str(path))}")
     source = Source(path)
@@ -120,16 +129,9 @@ def _from_ini(path: Path, text: str) -> Source:
     for entry in parsed.entries:
         source.add_hosts(entry.group, entry.pattern, {name: _literal(value) for name, value in entry.variables})
     for name, children in parsed.children.items():
-        for child in children:
-            source.add_group(child)
-            source.add_group(name).children[child] = None
-    group: Group | None = None
-    for line in map(str.strip, text.splitlines()):
-        if section := _SECTION.fullmatch(line):
-            group = source.add_group(section[1]) if section[2] == "vars" else None
-        elif group is not None and line and line[0] not in "#;":
-            name, _, value = line.partition("=")
-            group.variables[name.strip()] = _literal(value.strip())
+        source.add_children(name, children)
+    for name, variables in parsed.group_variables.items():
+        source.add_group(name).variables = {key: _literal(value) for key, value in variables.items()}
     return source
 
 

@@ -22,8 +22,6 @@ class Resolver:
         """Raises InitError if a group contains itself."""
         self._source = source
         self._files: dict[Path, Variables] = {}
-        self.skipped: list[str] = []
-        """Why each file of variables that was needed could not be read."""
         parents: dict[str, set[str]] = {name: {"all"} - {name} for name in source.groups}
         for name, group in source.groups.items():
             for child in group.children:
@@ -40,6 +38,8 @@ class Resolver:
     def variables(self, host: str) -> Variables:
         """Return the variables of a host. Templates are not evaluated."""
         source = self._source
+        if source.is_resolved:
+            return source.hosts[host]
         direct = {name for name, group in source.groups.items() if host in group.hosts} - {"all", "ungrouped"}
         groups = sorted(set[str]().union(*(self._ancestry[name] for name in direct or ["ungrouped"])), key=self._rank)
         layers = [source.groups[name].variables for name in groups]
@@ -64,7 +64,7 @@ class Resolver:
                 if data and not isinstance(data, dict):
                     raise InitError(f"{path} is not a YAML mapping.")
             except InitError as error:
-                self.skipped.append(str(error))
+                self._source.notes.append(f"{error} Any login settings in it were not copied.")
             else:
                 self._files[path] = data if isinstance(data, dict) else {}
         return [self._files[path] for path in paths]

@@ -60,6 +60,8 @@ class Groups:
     children: dict[str, list[str]] = field(default_factory=dict)
     headers: dict[str, int] = field(default_factory=dict)
     """The line of each group's section header (INI only)."""
+    group_variables: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The content of each `[group:vars]` section (INI only)."""
     _memberships: int = field(default=0, init=False, repr=False, compare=False)
 
     def add(self, entry: Entry) -> None:

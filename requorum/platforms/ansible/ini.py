@@ -10,7 +10,7 @@ from requorum.parsing.ini_secrets import redact_host_line
 from requorum.parsing.secrets import redact_assignment, redact_log
 from requorum.platforms.ansible.groups import Entry, Groups, MalformedError
 
-_SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
+SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
 _GROUP_NAME = re.compile(r"([^:\]\s]+)\s*(?:#.*)?")
 _WORDS_IN_BRACKETS = re.compile(r"\[[\w :]*\]")
 _FIRST_WORD = re.compile(r"\s*(\S+)")
@@ -29,7 +29,7 @@ def parse(text: str) -> Groups:
             continue
         if any("\udc80" <= character <= "\udcff" for character in line):
             raise MalformedError(number, "UTF-8 text outside comments", "an invalid byte")
-        section = _SECTION.fullmatch(line)
+        section = SECTION.fullmatch(line)
         if section:
             group, state = section[1], section[2] or "hosts"
             if state not in ("hosts", "children", "vars"):
@@ -50,8 +50,10 @@ def parse(text: str) -> Groups:
         elif state == "hosts":
             groups.add(_host(raw, number, group))
         elif state == "vars":
-            if "=" not in line:
+            name, equals, value = line.partition("=")
+            if not equals:
                 raise MalformedError(number, f"name=value in [{group}:vars]", redact_assignment(line))
+            groups.group_variables.setdefault(group, {})[name.strip()] = value.strip()
         else:
             child = _GROUP_NAME.fullmatch(line)
             if child is None:

@@ -13,7 +13,8 @@ from requorum.platforms.ansible import yaml as ansible_yaml
 from requorum.platforms.ansible.groups import Groups, MalformedError, NotEditableError, TooLargeError, restore, without
 
 GROUP = "etcd"
-_YAML = ("", ".yaml", ".yml", ".json")
+YAML_SUFFIXES = ("", ".yml", ".yaml", ".json")
+"""In the order in which Ansible looks for a file of variables."""
 VAULT = "$ANSIBLE_VAULT;"
 
 Parse = Callable[[str], Groups]
@@ -79,7 +80,7 @@ def _other_groups(groups: Groups) -> tuple[object, ...]:
 
 def _format(path: PurePath, text: str) -> Parse:
     """Choose the parser as Ansible does: YAML first if the file name allows it, then INI."""
-    if path.suffix not in _YAML:
+    if path.suffix not in YAML_SUFFIXES:
         return ansible_ini.parse
     try:
         if ansible_yaml.is_mapping(text):
