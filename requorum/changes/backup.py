@@ -210,9 +210,6 @@ return 1"""
         """The wait for the disk shows no progress."""
         return seconds_for(self.size, base=900)
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
 
 @dataclass(frozen=True)
 class CopyConfiguration(CopyTree):
@@ -341,9 +338,6 @@ return 1"""
     def seconds(self) -> float:
         """The same as etcdctl's timeout."""
         return seconds_for(self.size, base=600)
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
 
 
 def snapshot_status(path: str) -> str:

@@ -11,7 +11,6 @@ import shlex
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Protocol
 
 from requorum.facts.client_host import Facts
@@ -20,6 +19,7 @@ from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.shell import CTL
 from requorum.parsing.etcd_log import readable_log
 from requorum.remote.recording import filtered, recorded_errors
+from requorum.remote.result import Result
 from requorum.remote.watch import is_watched, with_watch
 
 quote = shlex.quote
@@ -58,22 +58,10 @@ cp -a -L -T {source} "$new" && {{ ! {{ [ -e {to} ] && {LABELLED}; }} || chcon --
 _ALREADY_APPLIED, _DONE = "requorum: already applied", "requorum: done"
 
 
-class CommandResult(Protocol):
-    """A command's exit code and output."""
-
-    @property
-    def exit(self) -> int: ...
-    @property
-    def stdout(self) -> str: ...
-    @property
-    def stderr(self) -> str: ...
-
-
 class Shell(Protocol):
     """The access to a host that a change needs."""
 
-    def run(self, script: str, *, seconds: float, change: bool = False) -> CommandResult: ...
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str: ...
+    def run(self, script: str, *, seconds: float, change: bool = False) -> Result: ...
 
 
 class ChangeFailedError(Exception):
@@ -82,7 +70,7 @@ class ChangeFailedError(Exception):
 
 @dataclass(frozen=True)
 class Change(ABC):
-    """One idempotent change on one host. Subclasses implement `describe`, `test`, `act` and `after`."""
+    """One idempotent change on one host. Subclasses implement `describe`, `test` and `act`."""
 
     host: str
 
@@ -107,9 +95,9 @@ class Change(ABC):
         change does not take effect.
         """
 
-    @abstractmethod
     def after(self, facts: HostFacts) -> HostFacts:
-        """Return the host's facts after the change, for `--plan`. They are unchanged if it is already applied."""
+        """Return the host's facts after the change, for `--plan`. Override this if the change affects a fact."""
+        return facts
 
     @property
     def seconds(self) -> float:
@@ -176,6 +164,6 @@ echo {quote(_DONE)}
 class ClientChange(Change):
     """A change that can also be applied to a client-only host, because it concerns a client of etcd or a plain file."""
 
-    @abstractmethod
     def after(self, facts: Facts) -> Facts:
         """Return the facts of an etcd host or a client-only host after the change."""
+        return facts

@@ -173,9 +173,6 @@ sync {ca.SERIAL} {ca.DATABASE} {ca.ISSUED}/* {ca.ISSUED} {ca.FOLDER} || return 1
 cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {{
   echo "{ca.DATABASE} has lost entries. Compare it with {ca.DATABASE}.old, and restore that file." >&2; return 1; }}"""
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
 
 @dataclass(frozen=True)
 class SignWithKubeadmCa(Change):
@@ -222,9 +219,6 @@ code=$?
 [ $code -eq 0 ] || tail -n 20 "$work/output" >&2
 rm -rf "$work"
 return $code"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
 
 
 @dataclass(frozen=True)
@@ -317,9 +311,6 @@ while read -r sum name path; do
   [ ! -d "$(dirname "$to")" ] || sync "$(dirname "$to")" || return 1
 done < {TARGETS}
 rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACED} && sync {FOLDER}"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
 
 
 @dataclass(frozen=True)

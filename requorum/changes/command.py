@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes.base import ClientChange, Shell
-from requorum.facts.client_host import Facts
 from requorum.remote import LocalRunner, Remote, Result
 from requorum.remote.recording import recorded_command
 from requorum.remote.testinfra import run_for_step
@@ -30,9 +29,6 @@ class RunCommand(ClientChange):
 
     def act(self) -> str:
         return self.command
-
-    def after(self, facts: Facts) -> Facts:
-        return facts
 
     def send(self, shell: Shell) -> Result:
         """Run the command once, and return its result whatever the exit code. Raises any error of the connection."""

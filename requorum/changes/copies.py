@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 from requorum.changes.base import LABELLED, Change, new_file, quote
 from requorum.etcd.config.traced import Span, join
-from requorum.facts.host import HostFacts
 
 
 @dataclass(frozen=True)
@@ -74,9 +73,6 @@ mkdir -p "$folder" || return 1
   echo "$path was not written: a file of etcd's settings has changed since it was read, or /run is full" >&2; return 1; }}
 chown --reference="$like" "$new" && chmod --reference="$like" "$new" &&
   {{ ! {{ {LABELLED}; }} || chcon --reference="$like" "$new"; }} && mv -fT "$new" "$path" || {{ rm -f "$new"; return 1; }}"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
 
 
 def _bytes(text: str) -> bytes:

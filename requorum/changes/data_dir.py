@@ -192,6 +192,3 @@ for directory in {aside} "$(dirname {aside})"; do
   [[ $directory != */{BACKUP_PREFIX}* ]] || rmdir "$directory" 2>/dev/null
 done
 true  # the directories may contain other files of this recovery"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

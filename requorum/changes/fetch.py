@@ -13,7 +13,6 @@ from typing import BinaryIO, Protocol, cast
 from requorum.changes.archive import ArchiveWriter, find_fault
 from requorum.changes.backup import SUMS, sha256_of
 from requorum.changes.base import Change, ChangeFailedError, Shell, quote
-from requorum.facts.host import HostFacts
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read
@@ -128,9 +127,6 @@ yielding=nice; ! ionice -c 2 -n 7 true 2>/dev/null || yielding="nice ionice -c 2
             if fault := attempts[-1].finish():
                 raise ChangeFailedError(f"{self.describe()}\n{to} {fault}")
             return attempts[-1].seal()
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
 
 
 class _Receiver(ArchiveWriter):

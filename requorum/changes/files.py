@@ -188,9 +188,6 @@ class RemoveUnfinished(ClientChange):
     def act(self) -> str:
         return f"{self._find()} -delete\ntrue  # not every host has all these directories"
 
-    def after(self, facts: Facts) -> Facts:
-        return facts
-
 
 def _with_client_file(facts: Facts, path: str, text: str | None) -> Facts:
     return with_clients(facts, *(client.with_file(path, text) for client in facts.clients.values()))

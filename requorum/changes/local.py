@@ -7,7 +7,6 @@ from typing import ClassVar
 
 from requorum.changes.base import UNFINISHED, Change, quote
 from requorum.changes.files import WriteFile
-from requorum.facts.host import HostFacts
 from requorum.parsing.ini_secrets import redact_ini_inventory
 from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
 
@@ -44,9 +43,6 @@ left=$(compgen -G "$hidden"{quote(UNFINISHED)})"""
     def act(self) -> str:
         return f'{self._find_leftovers()}\nrm -f "$hidden"{UNFINISHED}'
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
 
 @dataclass(frozen=True)
 class WriteLocalCopy(WriteFile):
@@ -80,6 +76,3 @@ cp -a -L -T {quote(self.source)} "$to.part" && sync "$to.part" || {{ rm -f "$to.
 [ "$(sha256sum < "$to.part")" = {quote(self.sha256 + "  -")} ] || {{
   echo {quote(self.source)}" was changed by something else after Requorum read it" >&2; rm -f "$to.part"; return 1; }}
 mv -fT "$to.part" "$to" && sync "$(dirname "$to")\""""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, quote
-from requorum.facts.host import HostFacts
 from requorum.facts.runtime import LOG
 
 LINES = 20_000
@@ -30,6 +29,3 @@ class SavePodLog(Change):
 rm -rf {part} && mkdir -p "$(dirname {to})" && mkdir -m 0700 {part} || return 1
 pod_log {LINES} > {part}/etcd.log
 (cd {part} && sha256sum ./etcd.log > {SUMS}) && mv -T {part} {to}"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

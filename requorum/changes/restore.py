@@ -273,6 +273,3 @@ class DisarmStoredAlarms(Change):
 
     def act(self) -> str:
         return "ctl alarm disarm"
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

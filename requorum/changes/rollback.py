@@ -116,6 +116,3 @@ has_sum "$path" {self.instead} || has_sum "$path" {self.sha256} || {{
   echo "$path was changed by something else after Requorum read it" >&2; return 1; }}
 [ -L "$path" ] && path=$(readlink -f "$path")
 {atomic_copy('"$backup"', '"$path"', beside(self.path))}"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

@@ -249,9 +249,6 @@ etcd_lives"""
     def act(self) -> str:
         return f"systemctl reset-failed {self.unit} 2>/dev/null; systemctl start --no-block {self.unit}"
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
 
 @dataclass(frozen=True)
 class EnableEtcd(Change):

@@ -64,6 +64,3 @@ case $(systemctl show {quote(self.unit)} -p LoadState) in LoadState=loaded|LoadS
         return f"""systemctl daemon-reload || return 1
 reloaded=yes
 holds || {{ systemctl show {quote(self.unit)} -p LoadState -p LoadError >&2; return 1; }}"""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

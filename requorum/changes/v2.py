@@ -8,7 +8,6 @@ from requorum.changes import sandbox
 from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, quote
 from requorum.etcd.storage.v2_keys import READ2
-from requorum.facts.host import HostFacts
 from requorum.facts.v2_api import CTL2, DENIED
 
 COPY = "copy.keys"
@@ -189,6 +188,3 @@ cp "$scratch/answer" "$part/{keys}"
     def seconds(self) -> float:
         """Allow for several gigabytes on a slow disk, and two sandboxes."""
         return 900 + 2 * (sandbox.SECONDS + self.loading)
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

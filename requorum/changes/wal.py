@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import base64
 from dataclasses import dataclass
-from typing import Protocol, cast
+from typing import cast
 
 from requorum.changes import sandbox, sandbox_queries
-from requorum.changes.base import LABELLED, Change, ChangeFailedError, CommandResult, Shell, quote
+from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, quote
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
-from requorum.facts.host import HostFacts
 from requorum.facts.machine import COMMITTED, RAN
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import TOOL
 from requorum.facts.wal_files import SHA256
+from requorum.remote import Remote
 from requorum.remote.recording import recorded_errors
 from requorum.remote.watch import with_watch
 
@@ -124,15 +124,6 @@ stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside
         """Allow for a segment of several hundred megabytes on a slow disk."""
         return 120
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
-
-class _TakesInput(Protocol):
-    """A host's shell that has a standard input. Keys go there, because the journal records commands."""
-
-    def run(self, script: str, *, seconds: float, change: bool, stdin: bytes) -> CommandResult: ...
-
 
 @dataclass(frozen=True)
 class VerifyOnCopy(Change):
@@ -192,7 +183,8 @@ cat "$scratch/answer" | {PACKED}"""
             raise ChangeFailedError("There is no prediction to compare with.")
         untouched = "The survivor's own data was not changed."
         queries = self.prediction.queries if isinstance(self.prediction, PendingWrites) else b""
-        result = cast(_TakesInput, shell).run(self.script(), seconds=self.seconds + 30, change=True, stdin=queries)
+        # The keys go to standard input, because the journal records commands.
+        result = cast(Remote, shell).run(self.script(), seconds=self.seconds + 30, change=True, stdin=queries)
         if result.exit != 0:
             raise ChangeFailedError(
                 f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}\n{untouched}"
@@ -213,6 +205,3 @@ cat "$scratch/answer" | {PACKED}"""
                 f"The sandbox etcd's keys differ from the prediction from the WAL:\n{details}\n{untouched}"
             )
         return True
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

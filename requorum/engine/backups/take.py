@@ -328,10 +328,6 @@ class UnlockedShell:
         """Run a script. Raises RemoteError."""
         return self.remote.run(script, seconds=seconds)
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        """Write a script's output to a local file, and return its SHA-256. Raises RemoteError and OSError."""
-        return self.remote.fetch(script, to, seconds=seconds)
-
     def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
         """Pass a script's output to a sink. Raises RemoteError and the sink's errors."""
         self.remote.stream(script, open_sink, seconds=seconds, size=size, to=to)
