@@ -1,8 +1,7 @@
 """The changes: idempotent values that describe everything Requorum can do to a host."""
 
-from requorum.changes.alarm import DisarmNoSpace
 from requorum.changes.backup import CopyConfiguration, CopyTree, RemovePartialCopies, SaveSnapshot
-from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell
+from requorum.changes.base import Change, ChangeFailedError, ChangeSequence, ClientChange, Shell
 from requorum.changes.certificates import (
     InstallCertificates,
     MakeRequest,
@@ -16,9 +15,8 @@ from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
 from requorum.changes.fetch import FetchTree
 from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.changes.local import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
-from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.changes.membership import AddMember, DisarmNoSpace, PromoteMember, RemoveMember, UpdatePeerUrls
 from requorum.changes.rollback import RestoreFile, RestoreWal
-from requorum.changes.sequence import ChangeSequence
 from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, RunEtcd, StartEtcd, StopEtcd
 from requorum.changes.settings import EditSettings, ReloadSettings
 from requorum.changes.v2 import BackUpV2

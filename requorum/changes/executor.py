@@ -15,13 +15,41 @@ from typing import TypeVar
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import ChangeEnded, ChangeIntended, ChangeResult
 from requorum.changes import Change, ChangeFailedError, ClientChange, RemoveFile, Shell, WriteFile
-from requorum.changes.command import RunCommand
+from requorum.changes.base import ClientChange, Shell
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts
-from requorum.remote import ConnectionLostError, RemoteError, Result
-from requorum.remote.recording import recorded_errors
+from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
+from requorum.remote.recording import recorded_command, recorded_errors
+from requorum.remote.testinfra import run_for_step
 
 _Reply = TypeVar("_Reply")
+
+
+@dataclass(frozen=True)
+class RunCommand(ClientChange):
+    """Run a command as it is. Its effect is unknown, so it is never already applied and a plan simulates nothing."""
+
+    command: str
+    timeout: float
+
+    @property
+    def seconds(self) -> float:
+        return self.timeout
+
+    def describe(self) -> str:
+        return recorded_command(self.command)
+
+    def test(self) -> str:
+        return "false"
+
+    def act(self) -> str:
+        return self.command
+
+    def send(self, shell: Shell) -> Result:
+        """Run the command once, and return its result whatever the exit code. Raises any error of the connection."""
+        if not isinstance(shell, (Remote, LocalRunner)):
+            raise TypeError(f"{shell!r} cannot run a step's command")
+        return run_for_step(shell, self.command, self.timeout, change=True)
 
 
 class OrphanedError(Exception):

@@ -1,4 +1,4 @@
-"""Change the member list with etcdctl."""
+"""Change the member list and the alarms with etcdctl."""
 
 from __future__ import annotations
 
@@ -154,3 +154,28 @@ class UpdatePeerUrls(MemberChange):
             facts,
             lambda members: tuple(replace(m, peer_urls=self.peer_urls) if m.id == self.id else m for m in members),
         )
+
+
+@dataclass(frozen=True)
+class DisarmNoSpace(Change):
+    """Disarm NOSPACE. Until then etcd refuses writes, even with a larger quota.
+
+    `alarm disarm` clears every alarm, so this change fails if CORRUPT is raised too.
+    """
+
+    def describe(self) -> str:
+        return "etcdctl alarm disarm"
+
+    def test(self) -> str:
+        return "raised=$(ctl alarm list) && [[ $raised != *NOSPACE* ]]"
+
+    def act(self) -> str:
+        return """case $(ctl alarm list) in
+  *CORRUPT*) echo "The CORRUPT alarm is also raised: members had different data." >&2; return 1;;
+esac
+ctl alarm disarm"""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        if facts.api.status is None:
+            return facts
+        return replace(facts, api=replace(facts.api, status=replace(facts.api.status, errors=())))

@@ -15,7 +15,7 @@ from requorum.audit.records import HostSurveyed
 from requorum.audit.text import visible
 from requorum.changes import EditFile, EditLocalFile, WriteFile
 from requorum.changes.base import ChangeFailedError
-from requorum.changes.command import RunCommand
+from requorum.changes.executor import RunCommand
 from requorum.etcd.config import env_file
 from requorum.facts import config_files, manifest, process, service
 from requorum.parsing.env_file import Dialect, variables
