@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from requorum import progress
-from requorum.changes import copy_hash
 from requorum.changes.backup import saved_hash
+from requorum.changes.snapshot_trial import checksum_query, hash_script, hashkv_query
 from requorum.engine.comparisons.member_hash import hash_keys, hash_store, page_bounds, require_revision
 from requorum.engine.snapshots.store import with_bump_record
 from requorum.engine.survey.surveyor import UnexpectedOutputError
@@ -49,7 +49,7 @@ class DatabaseFile:
 
     def ask(self, query: str, stdin: bytes = b"") -> str:
         """Return the answer of a sandbox etcd on a copy of the file; empty if it fails. Raises RemoteError."""
-        script = copy_hash.hash_script(self.facts, self.path, self.db, self.scratch, query)
+        script = hash_script(self.facts, self.path, self.db, self.scratch, query)
         watched = harmless(watch_read("Hash the copy", 0, script))
         result = self.remote.run(
             watched, seconds=progress.seconds_for(self.db.size, base=120), stdin=stdin, change=True
@@ -87,7 +87,7 @@ def _compare_hashkv(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped
     earlier = None if bumped_to else file.saved_hash()
     if earlier and (earlier.value, earlier.compact_revision) == (served.value, served.compact_revision):
         return True
-    saved = parse_hash(file.ask(copy_hash.hashkv_query(db, db.revision if bumped_to else served.compact_revision)))
+    saved = parse_hash(file.ask(hashkv_query(db, db.revision if bumped_to else served.compact_revision)))
     # Only `snapshot restore` adds a record for its bump.
     if served.value == saved.value or (bumped_to and served.value == with_bump_record(saved.value, bumped_to)):
         return True
@@ -98,5 +98,5 @@ def _compare_checksums(remote: Remote, facts: HostFacts, file: DatabaseFile, rev
     bounds = page_bounds(remote, facts)
     with ThreadPoolExecutor(max_workers=1) as pool:
         served = pool.submit(hash_keys, remote, facts, revision, bounds)
-        saved = file.ask(copy_hash.checksum_query(file.db), encode_bounds(bounds))
+        saved = file.ask(checksum_query(file.db), encode_bounds(bounds))
         return saved.split()[:1] == [str(served.result().value)]
