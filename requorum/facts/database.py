@@ -5,13 +5,11 @@ from __future__ import annotations
 import base64
 import shlex
 from collections.abc import Generator
-from typing import TypeVar
 
+from requorum.etcd.storage.backend import Value, serve
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.remote import Remote
-
-Value = TypeVar("Value")
 
 
 def read_database(
@@ -23,15 +21,12 @@ def read_database(
     """
     path = f"{snap}/{name}"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
-    wanted = next(reader)
-    while True:
+
+    def read(wanted: list[Range]) -> list[bytes]:
         lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
         result = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
         if result.exit != 0:
             raise DataError(f"{path} cannot be read: {result.stderr.strip()}")
-        blocks = [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
-        try:
-            wanted = reader.send(blocks)
-        except StopIteration as end:
-            value: Value = end.value
-            return value
+        return [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
+
+    return serve(reader, read)

@@ -13,12 +13,13 @@ from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
 from requorum.engine.survey.member_data import predict_keys
-from requorum.etcd.storage.backend import keys_at, read_image
+from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request
 from requorum.etcd.storage.wal.log import read_entries
 from tests.rehearsal.client_load import Load
 from tests.rehearsal.runbook_runs import Done
+from tests.stored_keys import keys_at
 from tests.tail.tail_cluster import Etcd
 from tests.tail.tail_host import LocalHost, facts_of, read
 from tests.tail.tail_images import KINDS, Newest

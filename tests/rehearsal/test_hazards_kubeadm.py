@@ -10,11 +10,11 @@ import pytest
 
 from lab import Lab, kubernetes, wait
 from requorum.etcd.bump import MARGIN
-from requorum.etcd.storage.backend import keys_at
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
 from tests.rehearsal.kubeadm_clusters import VERSION, ApiLoad, assert_control_plane, create, isolate, resume_watch
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run
+from tests.stored_keys import keys_at
 
 pytestmark = pytest.mark.full
 

@@ -12,7 +12,6 @@ import pytest
 
 from lab import Lab, wait
 from lab.writer import Write
-from requorum.etcd.storage.backend import keys_at
 from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
@@ -26,6 +25,7 @@ from tests.rehearsal.hazards import (
 )
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, not_undone, run, written
 from tests.rehearsal.test_interrupted_steps import killed
+from tests.stored_keys import keys_at
 
 pytestmark = pytest.mark.full
 

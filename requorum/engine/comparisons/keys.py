@@ -17,7 +17,7 @@ from itertools import islice, pairwise
 
 from requorum import progress
 from requorum.engine.comparisons.member_hash import COMPACTED
-from requorum.engine.snapshots.file_image import FileImage
+from requorum.engine.snapshots.file import FileImage
 from requorum.engine.snapshots.store import KeyValue, SnapshotStore
 from requorum.engine.snapshots.upload import DIGEST
 from requorum.engine.survey.member_data import fetch_database

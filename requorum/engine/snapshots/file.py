@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,8 +13,9 @@ from typing import BinaryIO
 from requorum import progress
 from requorum.engine.snapshots.store import SnapshotStore
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import Db, read_image
+from requorum.etcd.storage.backend import Value, serve_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
 
@@ -36,7 +37,7 @@ class SnapshotError(Exception):
         self.problem = problem
 
 
-class _FileImage:
+class FileImage:
     """A file that is read on demand. Unlike a mapping, it adds nothing to the process's memory, and cannot raise SIGBUS."""
 
     def __init__(self, file: BinaryIO, task: progress.Task | None = None) -> None:
@@ -66,30 +67,30 @@ def open_store(snapshot: Snapshot) -> Iterator[SnapshotStore]:
     """Yield the store of a snapshot that `read_file` has returned. Raises SnapshotError if it is no longer readable."""
     try:
         with open(snapshot.local_path, "rb") as file:
-            yield SnapshotStore(_FileImage(file))
+            yield SnapshotStore(FileImage(file))
     except OSError as error:
         raise unreadable(snapshot.label, error) from None
     except DataError as error:
         raise damaged(snapshot.label, f"it has changed since it was verified ({error})") from None
 
 
-def read_summary(path: Path) -> Db:
-    """Return a database's revision and members without verifying it. Raises OSError and DataError."""
-    with path.open("rb") as file:
-        return read_image(_FileImage(file))
+def read_local(path: Path | str, reader: Generator[list[Range], list[bytes], Value]) -> Value:
+    """Run a reader, such as `read_db`, on a database without verifying it. Raises OSError and DataError."""
+    with open(path, "rb") as file:
+        return serve_image(reader, FileImage(file))
 
 
 def read_file(path: Path, label: str) -> Snapshot:
     """Verify the checksum and every record of a regular file, and describe it. Raises SnapshotError."""
     try:
         with path.open("rb") as file, ThreadPoolExecutor(max_workers=1) as pool:
-            status, image = os.fstat(file.fileno()), _FileImage(file)
+            status, image = os.fstat(file.fileno()), FileImage(file)
             size = status.st_size
             has_checksum = _check_shape(image[:HEAD], size, label)
             hashed = pool.submit(_hash, image, size - _CHECKSUM * has_checksum, size)
             try:
                 with progress.task("Read the snapshot's records", total=size) as task:
-                    store = SnapshotStore(_FileImage(file, task))
+                    store = SnapshotStore(FileImage(file, task))
                     store.check_other_buckets()
                     (records_hash, live_hash), version = store.hashes(), store.etcd_version
             finally:  # a wrong checksum is the better explanation for a record that cannot be read
@@ -147,7 +148,7 @@ def _check_shape(head: bytes, size: int, label: str) -> bool:
     return size % _SECTOR == _CHECKSUM
 
 
-def _hash(image: _FileImage, body: int, size: int) -> tuple[str, bool]:
+def _hash(image: FileImage, body: int, size: int) -> tuple[str, bool]:
     """Return a file's SHA-256, and whether what follows the first `body` bytes is their SHA-256. It is read once."""
     digest = hashlib.sha256()
     with progress.task("Hash the snapshot", total=body) as task:

@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import TypeVar
 
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.engine.snapshots.file import read_local
 from requorum.engine.survey.member_data import read_database
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import read_db, read_record
-from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, RemoteError, harmless
-
-Value = TypeVar("Value")
 
 
 def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
@@ -43,7 +39,7 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
 
 def read_users(snapshot: Snapshot) -> AuthStore | None:
     """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
-    return _read_file(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
+    return read_local(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
 
 
 def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
@@ -58,23 +54,7 @@ def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
 def _has_record(remote: Remote, snap: str, revision: int, snapshot: Snapshot) -> bool:
     """Return whether a database at `revision` has the snapshot's newest record up to there; False if that is unknown."""
     try:
-        record = _read_file(snapshot.local_path, read_record((revision + 1).to_bytes(8, "big")))
+        record = read_local(snapshot.local_path, read_record((revision + 1).to_bytes(8, "big")))
         return record is not None and record == read_database(remote, snap, read_record(record[1]))
     except (DataError, RemoteError, OSError):
         return False
-
-
-def _read_file(path: str, reader: Generator[list[Range], list[bytes], Value]) -> Value:
-    with open(path, "rb") as file:
-
-        def block(offset: int, size: int) -> bytes:
-            file.seek(offset)
-            return file.read(size)
-
-        wanted = next(reader)
-        while True:
-            try:
-                wanted = reader.send([block(*one) for one in wanted])
-            except StopIteration as end:
-                value: Value = end.value
-                return value

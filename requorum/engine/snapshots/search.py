@@ -19,7 +19,7 @@ from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, needs_snap
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.store import backups_directory
 from requorum.engine.snapshots.archives import is_archive, newest_candidates
-from requorum.engine.snapshots.file import SnapshotError, read_summary
+from requorum.engine.snapshots.file import SnapshotError, read_local
 from requorum.engine.snapshots.unpack import NoSnapshotError, unpack
 from requorum.engine.survey.member_data import read_database
 from requorum.etcd.storage.backend import Db, read_db
@@ -117,7 +117,7 @@ def _in_backups(parent: Path, cluster: str) -> Iterator[FoundSnapshot]:
                 str(backup.directory), age, size, revision=manifest.revision, cluster_id=manifest.cluster_id
             )
             with suppress(OSError, DataError):
-                found = _with_summary(found, read_summary(backup.snapshot), size)
+                found = _with_summary(found, read_local(backup.snapshot, read_db()), size)
             yield found
 
 
@@ -176,13 +176,13 @@ def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[D
     path = Path(file.path)
     if not file.is_packed:
         parent, name = posixpath.split(file.path)
-        return read_database(remote, parent, read_db(), name) if remote else read_summary(path), file.size
+        return read_database(remote, parent, read_db(), name) if remote else read_local(path, read_db()), file.size
     with temp_directory() as temporary:
         if remote:  # the host may lack the program that unpacks it
             path, seconds = temporary / "packed", max(1, math.ceil(deadline - time.monotonic()))
             remote.fetch(f"timeout {seconds} cat {shlex.quote(file.path)}", path, seconds=seconds + 10, size=file.size)
         unpack(path, file.path, copy := temporary / "db", deadline)
-        return read_summary(copy), copy.stat().st_size
+        return read_local(copy, read_db()), copy.stat().st_size
 
 
 def _with_summary(found: FoundSnapshot, db: Db, size: int) -> FoundSnapshot:

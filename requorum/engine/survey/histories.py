@@ -13,7 +13,7 @@ from dataclasses import replace
 from itertools import combinations
 
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
-from requorum.engine.snapshots.file_image import FileImage
+from requorum.engine.snapshots.file import FileImage
 from requorum.engine.snapshots.store import SnapshotStore
 from requorum.engine.survey.member_data import SEGMENTS, fetch_database, read_data
 from requorum.engine.survey.shared_history import find_unrelated

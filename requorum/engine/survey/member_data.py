@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum.engine.snapshots.file_image import FileImage
+from requorum.engine.snapshots.file import FileImage
 from requorum.engine.survey import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db

@@ -9,12 +9,15 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
+from typing import TypeVar
 
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
-from requorum.etcd.storage.bolt_pages import BUCKET, HEAD, Bucket, Item, bucket, newest_meta
-from requorum.etcd.storage.bolt_reader import Image, Range, Reader, scan
+from requorum.etcd.storage.bolt_pages import BUCKET, HEAD, Bucket, Item, bucket
+from requorum.etcd.storage.bolt_reader import Image, Range, Reader
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
+
+Value = TypeVar("Value")
 
 SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
 """The buckets that are read completely. Each has only a few items."""
@@ -137,62 +140,25 @@ def locate_compaction_marks() -> Generator[list[Range], list[bytes], tuple[int, 
     return tuple(offsets)
 
 
-def serve(read: Callable[[list[Range]], list[bytes]]) -> Db:
-    """Run `read_db` with a function that reads ranges in order. Raises what `read_db` raises."""
-    parser = read_db()
-    ranges = next(parser)
+def serve(reader: Generator[list[Range], list[bytes], Value], read: Callable[[list[Range]], list[bytes]]) -> Value:
+    """Run a reader, such as `read_db`, with a function that reads ranges in order. Raises what either raises."""
+    ranges = next(reader)
     while True:
         try:
-            ranges = parser.send(read(ranges))
+            ranges = reader.send(read(ranges))
         except StopIteration as stop:
-            db: Db = stop.value
-            return db
+            value: Value = stop.value
+            return value
+
+
+def serve_image(reader: Generator[list[Range], list[bytes], Value], image: Image) -> Value:
+    """Run a reader on a local database."""
+    return serve(reader, lambda ranges: [image[at : at + length] for at, length in ranges])
 
 
 def read_image(image: Image) -> Db:
     """Summarize a local database: a fetched copy, or the output of `etcdctl snapshot save`. Raises as `read_db` does."""
-    return serve(lambda ranges: [image[at : at + length] for at, length in ranges])
-
-
-def keys_at(image: Image, revision: int | None = None) -> dict[bytes, int]:
-    """Return the mod_revision of every key that exists at a revision, by default the newest.
-
-    `image` is a complete database that etcd is not writing to. Raises DataError for a damaged file, or for a revision
-    that is in the future or compacted.
-    """
-    db = read_image(image)
-    return _live_at(image, db, db.revision if revision is None else revision)
-
-
-def check_all_buckets(image: Image) -> None:
-    """Read every record in every bucket of a complete database. Raises DataError for a damaged page."""
-    meta = newest_meta(image[:HEAD])
-    for one in buckets_of(list(scan(image, meta, Bucket(meta.root, None)))).values():
-        for _ in scan(image, meta, one):
-            pass
-
-
-def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, int]:
-    """Return each key's mod_revision at a revision. Raises as `keys_at` does."""
-    if revision > db.revision:
-        raise DataError(f"expected a revision up to {db.revision}, the newest of this database, found {revision}")
-    if revision < db.compact_revision:
-        raise DataError(f"expected a revision from {db.compact_revision}, found {revision}: it was compacted away")
-    live: dict[bytes, int] = {}
-    meta = newest_meta(image[:HEAD])
-    buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
-    for _, item_key, value in scan(image, meta, buckets[b"key"]) if b"key" in buckets else ():
-        main, tombstone = revision_of(item_key)
-        if main > revision:
-            break
-        key = user_key(value)
-        if not key:  # the empty record left by `snapshot restore --bump-revision`, invisible to clients
-            continue
-        if tombstone:
-            live.pop(key, None)
-        else:
-            live[key] = main
-    return live
+    return serve_image(read_db(), image)
 
 
 def buckets_of(root: list[Item]) -> dict[bytes, Bucket]:

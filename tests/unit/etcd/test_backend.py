@@ -11,19 +11,11 @@ from functools import cache
 
 import pytest
 
-from requorum.etcd.storage.backend import (
-    Alarm,
-    Db,
-    buckets_of,
-    keys_at,
-    read_db,
-    read_image,
-    read_record,
-    serve,
-)
+from requorum.etcd.storage.backend import Alarm, Db, buckets_of, read_db, read_image, read_record, serve
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
 from requorum.etcd.storage.bolt_reader import scan
 from requorum.etcd.storage.errors import DataError
+from tests.stored_keys import keys_at
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
 
 MEMBERS = ("m0", "m1", "m2")
@@ -51,7 +43,7 @@ def rounds(image: bytes) -> tuple[Db, int, int]:
         total += sum(map(len, answers))
         return answers
 
-    return serve(read), count, total
+    return serve(read_db(), read), count, total
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -158,7 +150,7 @@ def changed_while_read(image: bytes, change: Callable[[bytearray], None]) -> Db:
         change(now)
         return answers
 
-    return serve(read)
+    return serve(read_db(), read)
 
 
 def test_concurrent_write_is_detected() -> None:

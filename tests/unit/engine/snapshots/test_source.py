@@ -26,10 +26,11 @@ from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, Manifest, SavedFile
 from requorum.engine.snapshots import unpack as snapshot_unpack
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import keys_at, read_image
+from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.problems import Problem
 from requorum.remote import Remote
+from tests.stored_keys import keys_at
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
 
 HOST = "etcd-0.example.com"
