@@ -7,11 +7,12 @@ import shlex
 from requorum.engine.bump import has_v2_data
 from requorum.engine.comparisons.survivor import compare_with_database
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.survey.member_data import predict_keys, read_database
+from requorum.engine.survey.member_data import predict_keys
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import aside_id, revision_of
+from requorum.facts.database import read_database
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.operations.bump import staged_snap_dir
 from requorum.operations.etcd import aside_directory

@@ -12,11 +12,11 @@ from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys, fetched_store
 from requorum.engine.comparisons.member_hash import count_keys, page_bounds
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.survey.member_data import read_database
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import is_bumped
+from requorum.facts.database import read_database
 from requorum.problems import Problem
 from requorum.remote import RemoteError, harmless
 

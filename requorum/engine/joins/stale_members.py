@@ -25,7 +25,6 @@ from requorum.engine.comparisons.member_hash import COMPACTED, page_bounds, requ
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.lock import LockedError
 from requorum.engine.run import Run
-from requorum.engine.survey.member_data import read_database
 from requorum.engine.survey.surveyor import (
     ReprovisionedError,
     Surveyor,
@@ -36,6 +35,7 @@ from requorum.engine.survey.surveyor import (
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts import ports
+from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.shell import PROBE
 from requorum.inventory import EtcdHost

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.engine.snapshots.file import read_local
-from requorum.engine.survey.member_data import read_database
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import v2_data_command
+from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, RemoteError, harmless
 

@@ -21,10 +21,10 @@ from requorum.engine.backups.store import backups_directory
 from requorum.engine.snapshots.archives import is_archive, newest_candidates
 from requorum.engine.snapshots.file import SnapshotError, read_local
 from requorum.engine.snapshots.unpack import NoSnapshotError, unpack
-from requorum.engine.survey.member_data import read_database
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts import snapshot_files
+from requorum.facts.database import read_database
 from requorum.facts.snapshot_files import (
     BLOCK,
     CHECKSUM_BYTES,

@@ -18,7 +18,7 @@ from requorum.etcd.storage.expected_state import Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_leases
 from requorum.etcd.storage.wal.log import Entries, Log
-from requorum.facts.database import read_database as read_database
+from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, temp_directory, transfer
 from requorum.remote.client import BULK_BYTES

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations
 
-from requorum.engine.survey.member_data import read_database
 from requorum.etcd.storage.backend import read_record
 from requorum.etcd.storage.errors import DataError
+from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, RemoteError
 

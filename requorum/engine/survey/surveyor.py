@@ -22,7 +22,7 @@ from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
 from requorum.engine.survey.discovery import Hints, discover
 from requorum.engine.survey.histories import read_histories
-from requorum.engine.survey.member_data import read_data, read_database
+from requorum.engine.survey.member_data import read_data
 from requorum.engine.survey.shared_history import find_unrelated, have_common_record
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
@@ -47,6 +47,7 @@ from requorum.facts import (
 from requorum.facts.addresses import parse_resolved, resolve_command
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.clients import ClientState
+from requorum.facts.database import read_database
 from requorum.facts.deployment import DiscoveryError, unreadable_file
 from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
 from requorum.facts.mounts import remapped_directories
