@@ -13,7 +13,7 @@ from requorum.audit.html import render_page
 from requorum.audit.journal import Entry, Journal, VerificationError
 from requorum.audit.model import Report
 from requorum.audit.seal import ALLURE, JOURNAL, REPORT, SUMMARY, write_atomically
-from requorum.audit.summary import summarize
+from requorum.audit.summary import render_summary
 
 
 class RenderError(Exception):
@@ -39,7 +39,7 @@ def read_report(directory: Path) -> Report:
 def render_pages(report: Report) -> dict[str, bytes]:
     """Return the contents of report.html and summary.json by name. Raises RenderError."""
     with _explaining():
-        return {REPORT: render_page(report).encode(), SUMMARY: summarize(report, REPORT).as_json().encode()}
+        return {REPORT: render_page(report).encode(), SUMMARY: render_summary(report).encode()}
 
 
 def render_results(report: Report, directory: Path) -> None:

@@ -11,6 +11,7 @@ from requorum.audit.conclusion import INTERRUPTED
 from requorum.audit.model import Report
 from requorum.audit.records import SnapshotGiven
 from requorum.audit.recovery import recovery_of
+from requorum.audit.seal import REPORT
 
 JOURNAL_BROKEN = "journal-broken"
 """The outcome class of a run whose journal fails verification, regardless of the recorded outcome."""
@@ -52,86 +53,49 @@ class Restored:
         return cls(given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum)
 
 
-@dataclass(frozen=True, slots=True)
-class Summary:
-    """The fields of summary.json, as docs/reference/formats.md describes them. An empty value means unknown."""
-
-    outcome: str
-    exit: int | None
-    mode: str
-    verdict: str
-    survivor: str
-    healthy: tuple[str, ...]
-    missing: tuple[str, ...]
-    cluster: str
-    run: str
-    recovery: str
-    started: str
-    ended: str
-    writable_at: str
-    changes_made: int
-    unknown_changes: tuple[UnknownChange, ...]
-    steps: dict[str, int]
-    skipped: tuple[SkippedStep, ...]
-    report: str
-    journal_records: int
-    journal_head: str
-    journal_fault: str
-    operator: str
-    reason: str
-    earlier_runs: tuple[str, ...]
-    recovery_started: str
-    seconds_without_quorum: float | None
-    seconds_without_quorum_accuracy: str
-    point_of_no_return: str
-    point_of_no_return_at: str
-    restore: Restored | None
-    revision_bump: int | None
-
-    def as_json(self) -> str:
-        """Return the text of summary.json with sorted keys. `outcome` is stored as ``class``."""
-        fields = dataclasses.asdict(self)
-        fields["class"] = fields.pop("outcome")
-        return json.dumps({"schema": 1, **fields}, indent=2, sort_keys=True, ensure_ascii=True) + "\n"
+def render_summary(report: Report) -> str:
+    """Return the text of summary.json, with sorted keys."""
+    return json.dumps(summarize(report), default=dataclasses.asdict, indent=2, sort_keys=True) + "\n"
 
 
-def summarize(report: Report, page: str = "report.html") -> Summary:
-    """Return the summary of a run. `page` is the path of the HTML report, relative to the run directory."""
+def summarize(report: Report) -> dict[str, object]:
+    """Return the fields of summary.json. An empty value means unknown."""
     run, ended, chain = report.run, report.ended, report.chain
     verdict = report.verdict.verdict if report.verdict else ""
     outcome = ended.result if ended else INTERRUPTED
     recovery = recovery_of(report)
     seconds = recovery.seconds_without_quorum
-    return Summary(
-        outcome=JOURNAL_BROKEN if chain.fault else outcome,
-        exit=ended.exit if ended else None,
-        mode=run.mode if run else "",
-        verdict=(ended.verdict if ended else "") or verdict,
-        survivor=report.survivor,
-        healthy=ended.healthy if ended else (),
-        missing=ended.missing if ended else (),
-        cluster=run.cluster if run else "",
-        run=run.run if run else "",
-        recovery=run.recovery if run else "",
-        started=report.began,
-        ended=report.last if ended else "",
-        writable_at=report.writable_at,
-        changes_made=len(report.effective_changes) - len(report.unknown_changes),
-        unknown_changes=tuple(UnknownChange(c.step, c.host, c.change, c.shown) for c in report.unknown_changes),
-        steps=dict(sorted(Counter(step.outcome for step in report.steps).items())),
-        skipped=tuple(SkippedStep(s.id, s.host, s.reason) for s in report.steps if s.outcome == "skipped"),
-        report=page,
-        journal_records=chain.records,
-        journal_head=chain.head,
-        journal_fault=f"line {chain.line}: {chain.fault}" if chain.fault else "",
-        operator=run.operator if run else "",
-        reason=run.reason if run else "",
-        earlier_runs=tuple(earlier.run for earlier in recovery.runs[:-1]),
-        recovery_started=recovery.began,
-        seconds_without_quorum=None if seconds is None else round(seconds, 1),
-        seconds_without_quorum_accuracy=recovery.accuracy,
-        point_of_no_return=recovery.no_return.state,
-        point_of_no_return_at=recovery.no_return.at,
-        restore=Restored.of(report.snapshot) if report.snapshot and report.is_restore else None,
-        revision_bump=ended.bump if ended else None,
-    )
+    return {
+        "schema": 1,
+        "class": JOURNAL_BROKEN if chain.fault else outcome,
+        "exit": ended.exit if ended else None,
+        "mode": run.mode if run else "",
+        "verdict": (ended.verdict if ended else "") or verdict,
+        "survivor": report.survivor,
+        "healthy": ended.healthy if ended else (),
+        "missing": ended.missing if ended else (),
+        "cluster": run.cluster if run else "",
+        "run": run.run if run else "",
+        "recovery": run.recovery if run else "",
+        "started": report.began,
+        "ended": report.last if ended else "",
+        "writable_at": report.writable_at,
+        "changes_made": len(report.effective_changes) - len(report.unknown_changes),
+        "unknown_changes": tuple(UnknownChange(c.step, c.host, c.change, c.shown) for c in report.unknown_changes),
+        "steps": dict(sorted(Counter(step.outcome for step in report.steps).items())),
+        "skipped": tuple(SkippedStep(s.id, s.host, s.reason) for s in report.steps if s.outcome == "skipped"),
+        "report": REPORT,
+        "journal_records": chain.records,
+        "journal_head": chain.head,
+        "journal_fault": f"line {chain.line}: {chain.fault}" if chain.fault else "",
+        "operator": run.operator if run else "",
+        "reason": run.reason if run else "",
+        "earlier_runs": tuple(earlier.run for earlier in recovery.runs[:-1]),
+        "recovery_started": recovery.began,
+        "seconds_without_quorum": None if seconds is None else round(seconds, 1),
+        "seconds_without_quorum_accuracy": recovery.accuracy,
+        "point_of_no_return": recovery.no_return.state,
+        "point_of_no_return_at": recovery.no_return.at,
+        "restore": Restored.of(report.snapshot) if report.snapshot and report.is_restore else None,
+        "revision_bump": ended.bump if ended else None,
+    }

@@ -19,6 +19,7 @@ from typing import Any
 import lab.cli
 from requorum import api, cli
 from requorum.audit import summary, verify
+from requorum.audit.builder import build_report
 from requorum.inventory import hints
 from requorum.plugin import hooks, outcome
 from tests.releases import PROJECT
@@ -115,7 +116,7 @@ def _inventory_keys() -> list[str]:
 
 
 def _summary_fields() -> Iterator[str]:
-    yield from json.loads(summary.Summary(*[None] * len(dataclasses.fields(summary.Summary))).as_json())
+    yield from sorted(summary.summarize(build_report([])))
     nested = {"restore": summary.Restored, "skipped": summary.SkippedStep, "unknown_changes": summary.UnknownChange}
     for key, record in nested.items():
         yield from (f"{key}.{field.name}" for field in dataclasses.fields(record))

@@ -63,7 +63,7 @@ def test_the_time_without_quorum_says_how_it_is_known(tmp_path: Path, leader_los
 def test_a_failed_join_that_cost_the_quorum_is_counted_on_its_own(tmp_path: Path) -> None:
     joins = [*step("test_join", 1, through=0), *step("test_join", 2, through=0, end="writable, rolled-back")]
     report = write_run(tmp_path, FIRST, survey(leader_lost=LEADER_LOST), forced(), joins)
-    assert summarize(report).seconds_without_quorum == 622 + 4
+    assert summarize(report)["seconds_without_quorum"] == 622 + 4
 
 
 def test_several_runs_are_one_recovery(tmp_path: Path) -> None:
@@ -79,7 +79,7 @@ def test_several_runs_are_one_recovery(tmp_path: Path) -> None:
     assert found[NO_RETURN].detail.startswith("2026-11-23 02:41:20 UTC, in run 1 of 2")
     assert f'href="../{FIRST}/report.html"' in page
     assert first.chain.head in page
-    assert summarize(report).earlier_runs == (FIRST,)
+    assert summarize(report)["earlier_runs"] == (FIRST,)
     shutil.rmtree(tmp_path / FIRST)
     assert render_page(read_report(tmp_path / THIRD)) == page
 

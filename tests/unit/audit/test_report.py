@@ -317,4 +317,4 @@ def test_a_killed_run_still_reports_when_the_cluster_became_writable(report_of: 
     report = report_of(interrupted(), killed)
     assert report.ended is None
     assert report.writable_at == report.last
-    assert (conclude(report).writable_at, summarize(report).writable_at) == (report.last, report.last)
+    assert (conclude(report).writable_at, summarize(report)["writable_at"]) == (report.last, report.last)

@@ -27,7 +27,7 @@ from requorum.audit.records import (
 )
 from requorum.audit.recovery import recovery_of
 from requorum.audit.render import write_all
-from requorum.audit.summary import summarize
+from requorum.audit.summary import render_summary, summarize
 from requorum.audit.timeline import timeline_of
 from tests.unit.audit.journals import Timed
 from tests.unit.audit.recoveries import FIRST, HOSTS, step, survey, write_run
@@ -73,14 +73,14 @@ def test_the_reports_show_the_snapshot_and_no_survivor(tmp_path: Path) -> None:
     for text in (page, environment):
         assert SNAPSHOT.sha256 in text
         assert not re.findall(r"surviv|force", text, re.IGNORECASE)
-    summary = json.loads(summarize(report).as_json())
+    summary = json.loads(render_summary(report))
     assert (summary["class"], summary["survivor"], summary["revision_bump"]) == ("recovered", "", 10**9)
     assert (summary["restore"]["sha256"], summary["restore"]["keys"]) == (SNAPSHOT.sha256, 40)
 
 
 def test_a_snapshot_that_was_not_restored_is_not_summarized(tmp_path: Path) -> None:
     report = write_run(tmp_path, FIRST, survey(verdict="unproven"), [(0, replace(SNAPSHOT, is_restore=False))])
-    assert summarize(report).restore is None
+    assert summarize(report)["restore"] is None
 
 
 @pytest.mark.parametrize(("is_started", "value"), [(True, "Passed"), (False, "Not passed")])
