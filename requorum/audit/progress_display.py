@@ -5,13 +5,21 @@ from __future__ import annotations
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
 from requorum import progress
 from requorum.audit.journal import utc_now
-from requorum.audit.meter import Meter, lay_out
+from requorum.audit.text import first_line, size
+from requorum.progress import BYTES, Update
+
+RATE_SECONDS = 15.0
+"""The rate is the average over about this long, so that it follows a link that slows down."""
+STALL_SECONDS = 5.0
+"""After this long without progress, that is shown instead of a rate."""
+_MIN_BAR, _MAX_BAR = 8, 30
 
 BAR_AFTER_SECONDS = 2.0
 """Shorter work gets no bar."""
@@ -21,6 +29,98 @@ REFRESH_SECONDS = 0.25
 # The cursor rests at the start of the first bar, so erasing them all needs no count of lines, which a resize would change.
 _ERASE_BELOW, _ERASE_LINE_END = "\r\x1b[J", "\x1b[K"
 _WRAP_OFF, _WRAP_ON = "\x1b[?7l", "\x1b[?7h"
+
+
+class Meter:
+    """The recent history of one task. All times are on the caller's monotonic clock."""
+
+    def __init__(self, first: Update, now: float) -> None:
+        self._last = first
+        self.began = now - first.seconds
+        self._samples = deque([(0.0, 0)])  # the task's age and amount, at each change of the amount
+        self.add(first)
+
+    def add(self, update: Update) -> None:
+        """Take in a newer update."""
+        self._last = update
+        if update.done < self._samples[-1][1]:  # the work has started again
+            self._samples = deque([(update.seconds, update.done)])
+        elif update.done > self._samples[-1][1]:
+            self._samples.append((update.seconds, update.done))
+        while len(self._samples) > 2 and update.seconds - self._samples[1][0] >= RATE_SECONDS:
+            self._samples.popleft()
+
+    @property
+    def label(self) -> str:
+        """The host and the title. They may come from a host, so control characters are made visible."""
+        return first_line(": ".join(filter(None, (self._last.host, self._last.title))).expandtabs(1))
+
+    @property
+    def _total(self) -> int:
+        """The total; 0 if it is unknown, or was an estimate that has proved too low."""
+        return self._last.total if self._last.done <= self._last.total else 0
+
+    def figures(self, now: float) -> str:
+        """Return a text such as ``1.2 GB of 2.0 GB, 85 MB/s, 9 s left``."""
+        done, total, age = self._last.done, self._total, now - self.began
+        (first_age, first_done), (last_age, _) = self._samples[0], self._samples[-1]
+        parts = [f"{self._amount(done)} of {self._amount(total)}" if total else self._amount(done)]
+        if self._last.unit != BYTES:
+            parts[0] += f" {self._last.unit}"
+        if not done:
+            return ", ".join([*(parts if total else ()), f"{duration(age)} so far"])
+        if done == total:
+            parts.append("finishing")
+        elif age - last_age >= STALL_SECONDS:
+            parts.append(f"no progress for {duration(age - last_age)}")
+        elif last_age > first_age:
+            rate = (done - first_done) / (last_age - first_age)
+            parts.append(f"{self._amount(rate)}/s")
+            parts.append(f"{duration((total - done) / rate)} left" if total else f"{duration(age)} so far")
+        return ", ".join(parts)
+
+    @property
+    def figures_width(self) -> int:
+        """The most room that `figures` usually needs. It hardly changes, so that the bars keep their length."""
+        if self._last.unit == BYTES:
+            return len("999 MB of 999 MB, no progress for 99 min")
+        count = self._amount(max(self._last.total, self._last.done))
+        return len(f"{count} of {count} {self._last.unit}, no progress for 99 min")
+
+    def bar(self, now: float, width: int) -> str:
+        """Return the bar with `width` cells, unless those are too few, and the figures."""
+        bar = f"[{self._filling(now, width):{width}}] " if width >= _MIN_BAR else ""
+        return bar + self.figures(now)
+
+    def _filling(self, now: float, width: int) -> str:
+        if self._total:
+            return "#" * (width * self._last.done // self._total)
+        travel = width - 3  # without a total, a block moves back and forth
+        return " " * abs(int((now - self.began) * 4) % (2 * travel) - travel) + "###"
+
+    def _amount(self, count: float) -> str:
+        return size(count) if self._last.unit == BYTES else f"{count:,.0f}"
+
+
+def lay_out(meters: Sequence[Meter], now: float, columns: int, rows: int) -> list[str]:
+    """Return aligned bars that fit this area. In a narrow window, each is on a line below its label."""
+    label_width = max(len(meter.label) for meter in meters)
+    room = columns - max(meter.figures_width for meter in meters) - len("[] ")
+    if (width := room - label_width - 1) >= _MIN_BAR:
+        blocks = [[f"{meter.label:{label_width}} {meter.bar(now, min(width, _MAX_BAR))}"] for meter in meters]
+    else:
+        blocks = [[meter.label, f"  {meter.bar(now, min(room - 2, _MAX_BAR))}"] for meter in meters]
+    if len(blocks) * len(blocks[0]) > rows:
+        shown = max(1, (rows - 1) // len(blocks[0]))
+        blocks[shown:] = [[f"and {len(blocks) - shown} more"]] if shown < len(blocks) else []
+    return [line[:columns] for block in blocks for line in block]
+
+
+def duration(seconds: float) -> str:
+    """Return a rounded time, such as ``45 s``, ``12 min`` or ``2.5 h``."""
+    if seconds < 99.5:
+        return f"{max(1, seconds):.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 99.5 * 60 else f"{seconds / 3600:.1f} h"
 
 
 class ProgressDisplay:

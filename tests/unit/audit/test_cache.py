@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from jinja2 import DictLoader, Environment
 
-from requorum.audit.cache import TemplateCache
+from requorum.audit.html import TemplateCache
 
 
 def environment(source: str) -> Environment:

@@ -7,8 +7,7 @@ import io
 import pytest
 
 from requorum import progress
-from requorum.audit.meter import Meter, lay_out
-from requorum.audit.progress_display import ProgressDisplay
+from requorum.audit.progress_display import Meter, ProgressDisplay, lay_out
 from requorum.progress import Update
 
 MB = 1_000_000
