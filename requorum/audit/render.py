@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
 import shutil
+import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from requorum.audit import seal as seals
 from requorum.audit.allure import write_results
 from requorum.audit.builder import build_report
 from requorum.audit.html import render_page
-from requorum.audit.journal import Entry, Journal, VerificationError
+from requorum.audit.journal import SEAL, Entry, Journal, VerificationError
 from requorum.audit.model import Report
-from requorum.audit.seal import ALLURE, JOURNAL, REPORT, SUMMARY, write_atomically
+from requorum.audit.seal import ALLURE, JOURNAL, REPORT, SUMMARY, Seal, write_atomically
 from requorum.audit.summary import render_summary
+from requorum.audit.verify import Finding, Verification, verify
+
+_RENDERED = (REPORT, SUMMARY, ALLURE)
 
 
 class RenderError(Exception):
@@ -78,3 +85,83 @@ def _explaining() -> Iterator[None]:
     except Exception as error:
         why = "it is too large" if isinstance(error, MemoryError) else f"{type(error).__name__} {str(error)[:200]}"
         raise RenderError(f"No report can be rendered from {JOURNAL} ({why})") from error
+
+
+class StillRunningError(Exception):
+    """The directory is in use by its run, which will write the reports itself."""
+
+
+def render_missing(directory: Path) -> tuple[Verification, list[str]]:
+    """Render what is missing. Return the verification, less the findings that were remedied, and the names written.
+
+    Nothing is rendered from a journal that contradicts the seal or an existing report. A sealed report that was removed
+    is restored only if it comes out with its sealed hash. Raises NotARunError, StillRunningError, RenderError or OSError.
+    """
+    with _exclusively(directory):
+        found = verify(directory)
+        if not found.journal.records and not found.findings:
+            found.add("mismatch", JOURNAL, "it contains no record")
+        removed = [f.path for f in found.findings if f.kind == "removed" and f.path.partition("/")[0] in _RENDERED]
+        missing = [name for name in _RENDERED if not os.path.lexists(directory / name)]
+        if not (missing or removed) or not _may_render(found, missing):
+            return found, []
+        written = _render(directory, missing, removed, found.seal)
+    found.findings = [f for f in found.findings if f.kind != "removed" or not os.path.lexists(directory / f.path)]
+    return found, written
+
+
+def _may_render(found: Verification, missing: list[str]) -> bool:
+    """Return whether the journal is the recorded one. Where nothing was recorded, a report may show its damage."""
+    if not found.digest and len(missing) == len(_RENDERED):
+        return found.journal.run is not None and not any(f.path == SEAL for f in found.findings)
+    return all(_is_harmless(finding, found) for finding in found.findings)
+
+
+def _is_harmless(finding: Finding, found: Verification) -> bool:
+    is_report = finding.path.partition("/")[0] in _RENDERED
+    return finding.path.startswith("backup/") or (is_report and finding.kind == "removed" and found.seal is not None)
+
+
+def _render(directory: Path, missing: list[str], removed: list[str], seal: Seal | None) -> list[str]:
+    report = read_report(directory)
+    sealed = seal.files if seal else {}
+    written = []
+    for name, data in render_pages(report).items():
+        if name in missing and sealed.get(name) in (None, seals.digest_of(data)):
+            seals.write_atomically(directory / name, data)
+            written.append(name)
+    results = [name for name in removed if name.startswith(f"{ALLURE}/")]
+    if ALLURE not in missing and not results:
+        return written
+    fresh = Path(tempfile.mkdtemp(prefix=f"{ALLURE}.", dir=directory))
+    try:
+        render_results(report, fresh)
+        if ALLURE not in sealed:
+            fresh.chmod(0o755)
+            fresh.rename(directory / ALLURE)
+            return [*written, ALLURE]
+        (directory / ALLURE).mkdir(exist_ok=True)
+        sources = {name: fresh / Path(name).name for name in results}
+        same = [name for name, source in sources.items() if source.exists() and seals.describe(source) == sealed[name]]
+        for name in same:
+            sources[name].rename(directory / ALLURE / sources[name].name)
+        return [*written, ALLURE] if same else written
+    finally:
+        shutil.rmtree(fresh, ignore_errors=True)
+
+
+@contextmanager
+def _exclusively(directory: Path) -> Iterator[None]:
+    """Lock the directory against its own run and other renderers, where the file system can."""
+    descriptor = None
+    try:
+        with suppress(OSError):  # verification explains an unreadable directory
+            descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise StillRunningError(f"Run {directory} is still in progress. Nothing was written.") from None
+        yield
+    finally:
+        if descriptor is not None:
+            os.close(descriptor)

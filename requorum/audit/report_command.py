@@ -7,8 +7,7 @@ import sys
 from pathlib import Path
 
 from requorum.audit.allure_page import AllureError, write_page
-from requorum.audit.render import RenderError
-from requorum.audit.render_missing import StillRunningError, render_missing
+from requorum.audit.render import RenderError, StillRunningError, render_missing
 from requorum.audit.seal import ALLURE_PAGE, REPORT
 from requorum.audit.verify import NotARunError
 from requorum.audit.verify_text import describe_finding, show

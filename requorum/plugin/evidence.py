@@ -71,8 +71,7 @@ class Evidence:
                 self._render_missing(directory)
 
     def _render_missing(self, directory: Path) -> None:
-        from requorum.audit.render import RenderError
-        from requorum.audit.render_missing import StillRunningError, render_missing
+        from requorum.audit.render import RenderError, StillRunningError, render_missing
         from requorum.audit.verify import NotARunError
 
         try:

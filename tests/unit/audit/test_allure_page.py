@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from requorum.audit import allure_page, allure_tool
+from requorum.audit import allure_page
 from requorum.audit.allure_page import AllureError, without_network, write_page, write_page_if_installed
 from requorum.audit.render import read_report, write_all
 from tests.unit.audit import journals
@@ -52,12 +52,12 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
     assert chromium, "This test needs Chromium on PATH."
     before, said = set(os.listdir(folder)), []
     with monkeypatch.context() as patch:
-        patch.setattr(allure_tool.shutil, "which", lambda _: None)  # so Node.js comes from the extra
+        patch.setattr(allure_page.shutil, "which", lambda _: None)  # so Node.js comes from the extra
         assert write_page_if_installed(folder) is None
         file = write_page(folder, said.append)
     assert [line.split()[:2] for line in said] == [["Installing", "Allure"]]
     assert set(os.listdir(folder)) - before == {"allure.html"}
-    assert allure_tool.find_allure() is not None
+    assert allure_page.find_allure() is not None
 
     steps = read_report(folder).steps
     requests, errors = [], []
@@ -139,7 +139,7 @@ def test_a_page_that_still_names_the_analytics_host_is_refused() -> None:
 
 
 def test_the_lock_file_names_no_registry() -> None:
-    packages = json.loads((allure_tool.PINNED / "package-lock.json").read_text())["packages"]
+    packages = json.loads((allure_page.PINNED / "package-lock.json").read_text())["packages"]
     assert [
         name for name, entry in packages.items() if name and ("resolved" in entry or "integrity" not in entry)
     ] == []
