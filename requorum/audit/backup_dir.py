@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import IO, Any, TypeVar
 
 Value = TypeVar("Value")
 
@@ -52,12 +52,8 @@ class SavedFile:
     @classmethod
     def of(cls, path: Path) -> SavedFile:
         """Read a file in blocks. Raises OSError."""
-        digest, size = hashlib.sha256(), 0
         with path.open("rb") as file:
-            while block := file.read(1 << 20):
-                digest.update(block)
-                size += len(block)
-        return cls(size, digest.hexdigest())
+            return cls(path.stat().st_size, sha256_of(file))
 
 
 @dataclass(frozen=True, order=True)
@@ -233,3 +229,11 @@ def list_backups(parent: Path, cluster: str) -> list[Backup]:
         if directory_name(backup.manifest.cluster, backup.manifest.taken_at) == path.name:
             backups.append(backup)
     return backups
+
+
+def sha256_of(stream: IO[bytes]) -> str:
+    """Return the checksum of the rest of a stream. It is read in blocks, since a backup may not fit in memory."""
+    digest = hashlib.sha256()
+    while block := stream.read(1 << 20):
+        digest.update(block)
+    return digest.hexdigest()

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import hashlib
 from dataclasses import dataclass, field, replace
-from typing import IO
 
 from requorum.changes.base import BACKUP_GLOB, Change, quote
 from requorum.changes.sandbox import STOP
@@ -273,14 +271,6 @@ done"""
     def after(self, facts: HostFacts) -> HostFacts:
         remaining = tuple(path for path in facts.machine.partial_copies if path not in self.paths)
         return replace(facts, machine=replace(facts.machine, partial_copies=remaining))
-
-
-def sha256_of(stream: IO[bytes]) -> str:
-    """Return the checksum of the rest of a stream. It is read in blocks, since a backup may not fit in memory."""
-    digest = hashlib.sha256()
-    while block := stream.read(1 << 20):
-        digest.update(block)
-    return digest.hexdigest()
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO, Protocol, cast
 
 from requorum.changes.archive import ArchiveWriter, find_fault
-from requorum.changes.backup import SUMS, sha256_of
+from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, ChangeFailedError, Shell, quote
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
@@ -87,11 +87,6 @@ yielding=nice; ! ionice -c 2 -n 7 true 2>/dev/null || yielding="nice ionice -c 2
             return not find_fault(Path(self.to))
         except OSError:
             return False
-
-    def sha256(self) -> str:
-        """Read the archive, and return its SHA-256. Raises OSError."""
-        with open(self.to, "rb") as file:
-            return sha256_of(file)
 
     def download(self, shell: Downloads, cancelled: threading.Event | None = None) -> str:
         """Fetch and verify the archive, and return its SHA-256. It gets its name only when it is verified and on disk.

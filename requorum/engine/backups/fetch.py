@@ -19,6 +19,7 @@ from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import cast
 
+from requorum.audit.backup_dir import SavedFile
 from requorum.audit.journal import Journal, JournalError, Tail
 from requorum.audit.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
 from requorum.audit.text import size
@@ -148,7 +149,7 @@ class _Fetcher:
         with suppress(OSError):  # not every file system has hard links
             if not find_fault(earlier, sums):
                 os.link(earlier, change.to)
-                return change.sha256()
+                return SavedFile.of(earlier).sha256
         return ""
 
 
