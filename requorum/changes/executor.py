@@ -14,8 +14,8 @@ from typing import TypeVar
 
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import ChangeEnded, ChangeIntended, ChangeResult
-from requorum.changes import Change, ChangeFailedError, ClientChange, RemoveFile, Shell, WriteFile
-from requorum.changes.base import ClientChange, Shell
+from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell
+from requorum.changes.files import RemoveFile, WriteFile
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
