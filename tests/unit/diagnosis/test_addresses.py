@@ -51,6 +51,7 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.diagnosis.preflight.test_certificates import SIGNS
+from tests.unit.etcd import units
 from tests.unit.made_certificates import CONF, certificate, files
 
 Resolved = Mapping[str, tuple[str, ...]]
@@ -338,3 +339,18 @@ def test_commands_read_addresses() -> None:
         "known": (new(0),),
         "gone": (),
     }
+
+
+def test_address_that_cannot_be_edited_is_left_to_the_operator() -> None:
+    """An edit of the anchored value would also change the setting that refers to it."""
+    text = (
+        "name: m1\ndata-dir: /var/lib/etcd\n"
+        f"initial-advertise-peer-urls: &peer http://{old(1)}:2380\nlisten-peer-urls: *peer\n"
+        f"advertise-client-urls: http://{old(1)}:2379\n"
+    )
+    config = units.parsed(
+        {units.OWN: units.unit(f"ExecStart=/usr/bin/etcd --config-file {units.YAML}"), units.YAML: text}
+    )
+    found = verdict(moved(0), located(stopped(1), config, new(1)), moved(2))
+    assert (codes(found), found.acts) == (["address-not-editable"], False)
+    assert f"{units.YAML}: http://{new(1)}:2380" in found.problems[0].remedy

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from requorum.api import Verdict, check_same_member_list, check_verdict
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.health import (
     check_no_extra_initial_members,
@@ -12,8 +13,22 @@ from requorum.diagnosis.health import (
     inventory_cleanup_notes,
     reachability,
 )
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.problems import Problem
-from tests.unit.builders import conf, healthy, inventory, members, name, names, peer, survey, unreachable
+from tests.unit.builders import (
+    conf,
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    peer,
+    stopped,
+    survey,
+    unreachable,
+)
 
 
 def test_reached_host_is_no_problem() -> None:
@@ -92,3 +107,21 @@ def test_removed_member_in_initial_cluster_is_reported() -> None:
 def test_initial_cluster_may_match_by_url_or_by_host() -> None:
     assert compare(f"m0={peer(0)},m1=https://{name(1)}:2380,m2=http://etcd-2.example.com:2380", 0, 1, 2) == ([], [])
     assert compare("", 0, 1, 2) == ([], []), "a member with data does not need it"
+
+
+def test_members_must_report_the_same_cluster_and_member_list() -> None:
+    assert check_same_member_list([healthy(0), healthy(1, members(2, 1, 0)), stopped(2)]) == []
+    for other in (healthy(1, members(0, 1)), healthy(1, cluster=0xC2)):
+        [problem] = check_same_member_list([healthy(0), other])
+        assert problem.code == "check-member-lists-differ"
+        assert f"{name(1)} reports cluster " in problem.summary
+
+
+def test_another_verdict_or_survivor_than_expected_is_a_problem() -> None:
+    found = diagnose(inventory(), survey(leaderless(0), emptied(1), emptied(2)))
+    assert check_verdict(found, Verdict.LOST, name(0)) == []
+    [verdict] = check_verdict(found, Verdict.HEALTHY)
+    [survivor] = check_verdict(found, Verdict.LOST, name(1))
+    assert verdict.code == survivor.code == "verdict-unexpected"
+    assert found.proof[0] in verdict.summary
+    assert survivor.summary.startswith(f"The survivor is now {name(0)}, not {name(1)}.")

@@ -191,3 +191,16 @@ def test_auto_tls_needs_no_certificate_files() -> None:
 
     assert codes("ETCD_AUTO_TLS=true\nETCD_PEER_AUTO_TLS=true\n") == []
     assert codes("ETCD_PEER_AUTO_TLS=true\n") == ["certificate-setting-missing"]
+
+
+@pytest.mark.parametrize(
+    ("signer", "address", "key", "code"),
+    [
+        ("other", "10.0.0.10", "leaf", "certificate-untrusted"),
+        ("ca", "10.0.0.99", "leaf", "certificate-name-missing"),
+        ("ca", "10.0.0.10", "other", "certificate-key-mismatch"),
+    ],
+)
+def test_each_fault_of_a_certificate_has_its_own_code(signer: str, address: str, key: str, code: str) -> None:
+    found = files(certificate("leaf", signer, [address]), key=key).problems(HTTPS, NOW)
+    assert {problem.code for problem in found} == {code}

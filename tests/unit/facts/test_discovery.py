@@ -192,6 +192,7 @@ def test_host_without_a_unit_is_described_truthfully(host: FakeSystemdHost, has:
     host.write({files[has]: ""} if has in files else {})
     host.process(8, "/system.slice/gateway.service", "gateway")
     error = error_on(host)
+    assert error.problem.code == ("etcd-without-unit" if has == "process" else "etcd-not-found")
     expected = {
         "nothing": "no etcd process is running. /var/lib/etcd contains no data",
         "data": "There is etcd data in /var/lib/etcd/default/member",

@@ -160,6 +160,7 @@ def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tupl
         return diagnose(inventory(), survey(*hosts))
 
     diagnosis = found(common)
+    assert [one.code for one in diagnosis.problems] == ["shared-client-url"]
     assert (diagnosis.verdict, diagnosis.may_continue) == (Verdict.UNPROVEN, False)
     assert diagnosis.proof == (
         f"{name(0)}, {name(1)}, {name(2)} advertise the same client URL, {common}. "

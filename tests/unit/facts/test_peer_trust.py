@@ -57,4 +57,6 @@ CA, OTHER = certificate("ca", "ca"), certificate("other", "other")
     ],
 )
 def test_trust_mismatch(one: Certificates, found: list[str]) -> None:
-    assert [problem.summary for problem in trust_mismatch(one, "a", member("ca", CA), "b")] == found
+    problems = trust_mismatch(one, "a", member("ca", CA), "b")
+    assert [problem.summary for problem in problems] == found
+    assert all(problem.code == "peer-certificate-untrusted" for problem in problems)

@@ -223,8 +223,10 @@ def test_snapshot_of_a_pod_on_a_master_goes_through_the_api() -> None:
          f"its manifest is {MANIFEST}", "runtime-mismatch"),
         ("static-pod", CONTAINER_HOST, "runs as a container: etcd_container.service runs a container", "runtime-mismatch"),
         ("container", facts(0), "runs as a service: etcd.service runs it", "runtime-mismatch"),
-        ("auto", facts(0, unit=pod_unit(other_units=("etcd.service",))), "but etcd.service is also active or enabled", "runtime-duplicate"),
-        ("auto", facts(0, unit=pod_unit(strays=("/etc/origin/node/pods/etcd.yaml.bak",))), "etcd.yaml.bak is a second", "manifest-duplicate"),
+        ("auto", facts(0, unit=pod_unit(other_units=("etcd.service",))),
+         "but etcd.service is also active or enabled", "runtime-duplicate"),
+        ("auto", facts(0, unit=pod_unit(strays=("/etc/origin/node/pods/etcd.yaml.bak",))),
+         "etcd.yaml.bak is a second", "manifest-duplicate"),
         ("auto", facts(0, unit=pod_unit(other_manifests=(PARKED,))), f"A recovery moved one to {PARKED}", "manifest-over-fence"),
     ],
 )  # fmt: skip
@@ -273,7 +275,8 @@ def test_each_runtime_passes_the_preflight_check(host: HostFacts) -> None:
         (facts(0, unit=replace(container_unit(), exec_start="docker run I")),
          "etcd.conf.\nRequorum found no other settings", "config-not-read"),
         (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8, has quotes", "config-quoted-value"),
-        (facts(0, unit=pod_unit(), conf=parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")), "sets ETCD_FORCE_NEW_CLUSTER.", "config-sets-force"),
+        (facts(0, unit=pod_unit(), conf=parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")),
+         "sets ETCD_FORCE_NEW_CLUSTER.", "config-sets-force"),
     ],
 )  # fmt: skip
 def test_runtime_obstacle_is_reported(host: HostFacts, expected: str, code: str) -> None:

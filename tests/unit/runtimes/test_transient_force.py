@@ -63,6 +63,7 @@ def test_a_flag_with_its_variable_is_an_obstacle_from_3_4() -> None:
     host = host_with(LAYOUTS["rhel"][1], "3.4.23")
     [problem] = runtime_of(host).obstacles(host)
     assert "sets both --name and ETCD_NAME, --data-dir and ETCD_DATA_DIR" in problem.summary
+    assert problem.code == "flag-and-variable"
 
 
 def copy_of(original: Path, text: str) -> AssembleFile:

@@ -74,8 +74,10 @@ def orders_for(*reached: HostFacts, reissue: bool = False, called: tuple[str, ..
     )
 
 
-def problem(*reached: HostFacts, reissue: bool = False) -> str:
-    (order,) = orders_for(*reached, reissue=reissue)
+def problem(code: str, *reached: HostFacts) -> str:
+    """Return the text of the order's problems, which must have this code."""
+    (order,) = orders_for(*reached)
+    assert {one.code for one in order.problems} == {code}
     return "\n".join(map(str, order.problems))
 
 
@@ -186,7 +188,7 @@ def test_usable_certificates_are_not_reissued() -> None:
 def test_existing_bundle_of_another_ca_is_replaced_only_on_request() -> None:
     found = host(2, None, OTHER)
     assert "does not contain the CA that signs the new certificates.\nSet `certificates: make`" in problem(
-        SURVIVOR, found
+        "ca-bundle-mismatch", SURVIVOR, found
     )
     (order,) = orders_for(SURVIVOR, found, reissue=True)
     assert order.trusted == (("/etc/etcd/ca.crt", CA.decode()),)
@@ -207,19 +209,21 @@ def test_existing_bundle_of_another_ca_is_replaced_only_on_request() -> None:
     ],
 )
 def test_no_host_can_sign(survivor: HostFacts, expected: str) -> None:
-    found = problem(survivor, NEW)
+    found = problem("ca-unavailable", survivor, NEW)
     assert expected in found
     assert "To recover without etcd-2.example.com, list only the other hosts under `rejoin:`" in found
 
 
 def test_invalid_host_name() -> None:
     long = replace(NEW, machine=machine(2, hostname="e" * 65))
-    assert "a host name of at most 64 letters" in problem(SURVIVOR, long)
-    assert "the name 'a/b'" in problem(SURVIVOR, replace(NEW, machine=machine(2, hostname="a/b")))
+    assert "a host name of at most 64 letters" in problem("certificate-name-invalid", SURVIVOR, long)
+    assert "the name 'a/b'" in problem(
+        "certificate-name-invalid", SURVIVOR, replace(NEW, machine=machine(2, hostname="a/b"))
+    )
 
 
 def test_clock_skew_with_the_signer() -> None:
-    assert "-60 s" in problem(SURVIVOR, replace(NEW, machine=machine(2, clock=1_700_000_060.0)))
+    assert "-60 s" in problem("ca-clock-skew", SURVIVOR, replace(NEW, machine=machine(2, clock=1_700_000_060.0)))
 
 
 def test_lost_ca_is_reported_with_the_consequence() -> None:

@@ -40,6 +40,7 @@ from tests.unit.builders import (
     stopped,
     unit,
 )
+from tests.unit.etcd import units
 from tests.unit.made_certificates import CONF, NOW, certificate, files
 
 FIT = facts(0)
@@ -441,3 +442,17 @@ def test_etcd_that_crashes_when_forced_with_a_learner_is_refused(version: str, c
 @pytest.mark.parametrize(("version", "noted"), [("3.4.23", False), ("3.5.2", True), ("3.5.3", False)])
 def test_early_consistent_index_versions_get_a_note(version: str, noted: bool) -> None:
     assert bool(consistent_index_notes(replace(FIT, machine=machine(0, etcd_version=version)))) is noted
+
+
+def test_member_list_that_cannot_be_edited_is_refused() -> None:
+    text = (
+        "name: m0\ndata-dir: /var/lib/etcd\n"
+        "initial-advertise-peer-urls: http://10.0.0.10:2380\nadvertise-client-urls: http://10.0.0.10:2379\n"
+        "initial-cluster: &members m0=http://10.0.0.10:2380\ninitial-cluster-token: *members\n"
+    )
+    config = units.parsed(
+        {units.OWN: units.unit(f"ExecStart=/usr/bin/etcd --config-file {units.YAML}"), units.YAML: text}
+    )
+    [problem] = check_host(replace(stopped(0), conf=config), BACKUP)
+    assert problem.code == "config-not-editable"
+    assert f"{units.YAML}, line 5" in problem.summary

@@ -141,7 +141,9 @@ def test_a_bad_snapshot_never_replaces_a_backup(world: World, capsys: pytest.Cap
     FAULTS[fault](world, 0)
     FAULTS[fault](world, 2)
     assert (world.back_up("--keep", "1"), world.backups) == (1, [first])
-    assert "No backup was made" in capsys.readouterr().err
+    printed = capsys.readouterr().err
+    assert "No backup was made" in printed
+    assert printed.count("[backup-failed]") == 3
 
 
 def test_members_that_are_down_are_reported(world: World, capsys: pytest.CaptureFixture[str]) -> None:

@@ -17,6 +17,7 @@ from requorum.engine.joins.stale_members import (
     check_no_data_returned,
     check_none_returned,
     check_quorum_still_lost,
+    check_unreachable_stopped,
     do_not_force_advice,
 )
 from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
@@ -225,3 +226,20 @@ def test_a_removed_member_is_also_probed_at_its_former_peer_url() -> None:
         "http://192.168.0.1:2379": "",
         "http://192.168.0.1:2380": "",
     }
+
+
+def test_etcd_must_not_listen_on_a_removed_host_that_ssh_cannot_reach() -> None:
+    with socket.create_server(("127.0.0.2", 0)) as server:
+        port = server.getsockname()[1]
+        url, run = f"http://127.0.0.1:{port}", cluster(port).run
+        survivor = facts(
+            0, conf=conf(0, among=(), ETCD_INITIAL_ADVERTISE_PEER_URLS=url, ETCD_ADVERTISE_CLIENT_URLS=url)
+        )
+        hosts = tuple(EtcdHost(name(n), f"127.0.0.{n + 1}", False, Ssh()) for n in (0, 1))
+        run.survey[name(0)], run.inventory = survivor, replace(run.inventory, etcd=Etcd("auto", hosts))
+        forced = cast("Cluster", SimpleNamespace(run=run, survivor=SimpleNamespace(name=name(0), surveyed=survivor)))
+        [problem] = check_unreachable_stopped(forced)
+    assert problem.code == "stale-member-listening"
+    assert f"127.0.0.2:{port}" in problem.summary
+    assert f"{name(1)} cannot be inspected" in problem.summary
+    assert check_unreachable_stopped(forced) == []

@@ -19,6 +19,7 @@ from requorum.platforms.ansible.original import NAME, Original
 from requorum.platforms.ansible.reader import read
 from requorum.platforms.registry import platforms_for
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey
+from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 
 BEFORE = b"# all\n[etcd]\netcd-[0:2].example.com a=1 \r\n[x]"
 ALONE = BEFORE.replace(b"etcd-[0:2]", b"etcd-0")
@@ -181,9 +182,9 @@ def test_external_edits_are_kept(machine: Machine) -> None:
 def test_edit_between_survey_and_step_is_detected(machine: Machine) -> None:
     run, group = machine.start_run()
     changes = group.remove_hosts()
-    assert not group.changed_since()
+    assert group.check_unchanged() == []
     machine.hosts.write_bytes(BEFORE + b"\n# theirs")
-    assert group.changed_since()
+    assert [one.code for one in group.check_unchanged()] == ["ansible-changed"]
     with pytest.raises(ChangeStoppedError, match="edited outside Requorum"):
         apply(run, changes)
     assert machine.hosts.read_bytes() == BEFORE + b"\n# theirs"
@@ -314,3 +315,21 @@ def test_rejoined_members_are_not_reported_after_a_forced_recovery(
     apply(run, [*group.back_up(), *group.remove_hosts()])
     apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert group.disagreements(listing(0, 1, 2)) == []
+
+
+def test_file_without_the_group_is_refused(machine: Machine) -> None:
+    machine.hosts.write_bytes(BEFORE.replace(b"[etcd]", b"[nodes]"))
+    _, group = machine.start_run()
+    [problem] = group.problems()
+    assert problem.code == "ansible-not-editable"
+    assert f"{machine.hosts} has no group [etcd]" in problem.summary
+
+
+@pytest.mark.parametrize(("with_key", "is_reported"), [((1,), True), ((0, 1), False), ((), False)])
+def test_first_host_needs_the_ca_if_another_host_has_it(
+    machine: Machine, with_key: tuple[int, ...], is_reported: bool
+) -> None:
+    run, group = machine.start_run()
+    run.survey = survey(*(replace(healthy(n), ca=SIGNS) if n in with_key else healthy(n) for n in range(3)))
+    found = [(problem.code, problem.host) for problem in group.first_without_ca()]
+    assert found == [("ansible-first-host-no-ca", name(0))] * is_reported

@@ -206,3 +206,18 @@ def test_master_without_a_manifest_is_reported(tmp_path: Path) -> None:
     (note,) = PLATFORM.notes(run)
     assert note.startswith(f"{M1}: There is no /etc/kubernetes/manifests/kube-apiserver.yaml")
     assert list(unreadable_hosts(run, "masters")) == [M1]
+
+
+def test_missing_manifest_is_reported_but_does_not_block_the_recovery(tmp_path: Path) -> None:
+    plan = Plan(tmp_path, LOST.values(), masters(state(*ALL, active=COMPONENTS[:-1])))
+    [problem] = plan.plane.obstacles(M0)
+    assert problem.code == "kubernetes-manifest-missing"
+    assert f"{COMPONENTS[-1]}.yaml is missing" in problem.summary
+    assert plan.plane.problems(M0) == []
+
+
+def test_endpoints_in_several_flags_cannot_be_edited(tmp_path: Path) -> None:
+    config = manifest.parse(manifest_text(client(0), client(1), flags=(f"--etcd-servers={client(2)}",)))
+    plan = Plan(tmp_path, LOST.values(), masters(replace(state(*ALL), config=config)))
+    [problem] = plan.plane.problems(M0)
+    assert (problem.code, problem.summary) == ("kubernetes-manifest-not-editable", "--etcd-servers is given 2 times.")
