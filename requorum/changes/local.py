@@ -7,7 +7,7 @@ from typing import ClassVar
 
 from requorum.changes.base import UNFINISHED, Change, quote
 from requorum.changes.files import WriteFile
-from requorum.parsing.ini_secrets import redact_ini_inventory
+from requorum.parsing.secrets import redact_ini_inventory
 from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
 
 

@@ -14,11 +14,9 @@ import yaml
 
 from requorum.facts.mounts import Volumes
 from requorum.parsing import bounded_yaml
-from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG
+from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, locate_error, without_tabs
 from requorum.parsing.pod_manifest import ManifestError as ManifestError
 from requorum.parsing.pod_manifest import child, etcd_container, root_of, volumes_of
-from requorum.parsing.tabs import without_tabs
-from requorum.parsing.yaml_errors import locate_error
 
 SAVED_MANIFEST = "/var/lib/requorum/etcd.yaml"
 """Where a recovery saves the original manifest until the liveness probe is restored."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import re
 
-from requorum.parsing.tabs import without_tabs
+from requorum.parsing.bounded_yaml import without_tabs
 
 PLACEHOLDER = "\ufffd"
 """Stands for a character that YAML forbids. That is harmless in a comment, and an error anywhere else."""

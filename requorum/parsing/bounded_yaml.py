@@ -1,4 +1,4 @@
-"""Parse YAML within limits on nesting and aliases. Every YAML file that Requorum reads passes `check_limits`.
+"""Parse YAML within limits on nesting and aliases, and locate its errors. Every YAML file passes `check_limits`.
 
 A few lines of aliases can stand for billions of values. The limits are checked on the parser's events, so nothing is
 expanded, and a document that passes can be walked recursively.
@@ -6,10 +6,28 @@ expanded, and a document that passes can be walked recursively.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Any
 
 import yaml
+
+from requorum.parsing.urls import HIDDEN
+
+NO_YAML = (yaml.MarkedYAMLError, yaml.reader.ReaderError)
+"""The exceptions that PyYAML raises for invalid YAML."""
+
+_NOTICED_LATER = {
+    "while scanning a simple key": "a name without its colon",
+    "while scanning a quoted scalar": "a quote that is not closed",
+}
+"""Errors that the parser notices only on a later line, by its description of where they begin."""
+_QUOTED = re.compile(r"""(alias|anchor|tag|handle) ['"].*""")
+"""A value that begins with `*`, `&` or `!` is read as one of these, and PyYAML quotes it. It may be a password."""
+
+
+_SEPARATING_TABS = re.compile(r"(?<=[^\s?-])[ \t]*\t[ \t]*")
+
 
 MAX_DEPTH = 100
 """The limit on levels of nesting, including those reached through aliases."""
@@ -105,3 +123,25 @@ def _first_excess(text: str, loader: type[yaml.SafeLoader], max_aliased: int) ->
 def _excess(at: Any, problem: str) -> YamlLimitError:
     """Return the error for a position, which may be a mark of libyaml."""
     return YamlLimitError(problem=problem, problem_mark=yaml.Mark(at.name, at.index, at.line, at.column, None, 0))
+
+
+def without_tabs(text: str) -> str:
+    """Replace separating tabs with spaces, preserving every position. Tabs that YAML forbids are left in place.
+
+    YAML allows tabs between tokens and before comments, and the parsers of OpenShift and Ansible accept them. PyYAML's
+    pure Python parser, which is used here for its consistent positions, rejects the whole file.
+    """
+    return _SEPARATING_TABS.sub(lambda found: " " * len(found[0]), text)
+
+
+def locate_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderError) -> tuple[int, str]:
+    """Return the line to fix (from 1) and what was found there."""
+    if isinstance(error, yaml.reader.ReaderError):
+        return text.count(
+            "\n", 0, error.position
+        ) + 1, "a byte that is not UTF-8, or a character that YAML does not allow"
+    if error.context in _NOTICED_LATER and error.context_mark:
+        return error.context_mark.line + 1, _NOTICED_LATER[error.context]
+    mark = error.problem_mark or error.context_mark
+    found = (error.problem or "none").removeprefix("but ").removeprefix("found ")  # as in "but found another document"
+    return mark.line + 1 if mark else 1, _QUOTED.sub(rf"\1 {HIDDEN}", found)

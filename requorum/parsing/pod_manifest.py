@@ -6,9 +6,7 @@ import yaml
 from yaml.constructor import SafeConstructor
 
 from requorum.parsing import bounded_yaml
-from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG
-from requorum.parsing.tabs import without_tabs
-from requorum.parsing.yaml_errors import NO_YAML, locate_error
+from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, NO_YAML, locate_error, without_tabs
 
 
 class ManifestError(ValueError):

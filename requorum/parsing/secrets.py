@@ -6,8 +6,13 @@ A value is shown only if its name is in a table here. Every other value, and eve
 from __future__ import annotations
 
 import re
+import shlex
 
 from requorum.parsing.urls import HIDDEN, without_credentials
+
+_INI_SECTION = re.compile(r"\s*\[[^:\]\s]+(:\w+)?\]")
+_INI_HOST = re.compile(r"\s*[\w.:\[\]-]+(?!\S)")
+
 
 HARMLESS_SETTINGS = frozenset({
     "name", "data-dir", "wal-dir", "config-file", "force-new-cluster", "strict-reconfig-check", "enable-v2", "proxy",
@@ -137,3 +142,27 @@ def _redact_log_line(line: str) -> str:
         else:
             return f"{line[:at]}{HIDDEN}"
     return line
+
+
+def redact_ini_inventory(text: str) -> str:
+    """Return an Ansible inventory in INI format, line for line, without its values and comments."""
+    lines, has_variables = [], False
+    for line in text.split("\n"):
+        if section := _INI_SECTION.match(line):
+            has_variables = section[1] == ":vars"
+            lines.append(section[0] + (f" {HIDDEN}" if line[section.end() :].strip() else ""))
+        else:
+            lines.append(redact_assignment(line) if has_variables else redact_host_line(line))
+    return "\n".join(lines)
+
+
+def redact_host_line(line: str) -> str:
+    """Return a host's line with its name and the names of its variables. The line may be malformed."""
+    host = _INI_HOST.match(line)
+    if host is None:
+        return redact_assignment(line)
+    try:
+        words = shlex.split(line[host.end() :], comments=True)
+    except ValueError:
+        return f"{host[0]} {HIDDEN}"
+    return " ".join([host[0], *(redact_assignment(word) for word in words)])

@@ -8,8 +8,8 @@ from functools import lru_cache
 
 import yaml
 
+from requorum.parsing.bounded_yaml import without_tabs
 from requorum.parsing.secrets import HARMLESS_SETTINGS, redact_arguments, redact_value
-from requorum.parsing.tabs import without_tabs
 from requorum.parsing.urls import HIDDEN
 
 _ENDPOINT_LISTS = (("etcdClientInfo", "urls"), ("apiServerArguments", "etcd-servers"))

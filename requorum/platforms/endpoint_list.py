@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from requorum.changes import Change, ClientChange, EditFile, RemoveFile, WriteFile
 from requorum.diagnosis.endpoints import HostAddresses, host_of_url, text_as_recovery_wrote, text_listing
 from requorum.facts.clients import ClientState
-from requorum.parsing.merge import merge_edits
+from requorum.parsing.diff import merge_edits
 
 
 def text_with_endpoints(

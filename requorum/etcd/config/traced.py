@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from requorum.parsing.words import Word
+from requorum.parsing.words import Word, common_length
 
 UNKNOWN = "\0"
 """Stands for text that is computed when etcd starts, such as the output of a command."""
@@ -114,16 +114,11 @@ def replacements(traced: Traced, value: str) -> Iterator[list[Splice]]:
 
 def _difference(old: str, spans: list[Span], new: str) -> Splice:
     """Return the splice of only the part that differs, so that the line breaks in the rest stay."""
-    head = _common_length(old, new)
-    tail = _common_length(old[head:][::-1], new[head:][::-1])
+    head = common_length(old, new)
+    tail = common_length(old[head:][::-1], new[head:][::-1])
     removed = spans[head : len(old) - tail]
     start = removed[0].start if removed else spans[head - 1].end if head else spans[0].start
     return Splice(Span(spans[0].path, start, removed[-1].end if removed else start), new[head : len(new) - tail])
-
-
-def _common_length(one: str, other: str) -> int:
-    shorter = min(len(one), len(other))
-    return next((at for at in range(shorter) if one[at] != other[at]), shorter)
 
 
 def _depths(traced: Traced) -> list[int]:

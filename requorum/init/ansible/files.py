@@ -14,8 +14,7 @@ import yaml
 
 from requorum.init.errors import InitError, NeedsAnsibleError
 from requorum.parsing import bounded_yaml
-from requorum.parsing.tabs import without_tabs
-from requorum.parsing.yaml_errors import NO_YAML, locate_error
+from requorum.parsing.bounded_yaml import NO_YAML, locate_error, without_tabs
 from requorum.platforms.ansible.inventory import VAULT, YAML_SUFFIXES
 from requorum.platforms.ansible.reader import MAX_BYTES
 

@@ -6,8 +6,7 @@ import re
 import shlex
 
 from requorum.parsing.host_patterns import PatternError, expand
-from requorum.parsing.ini_secrets import redact_host_line
-from requorum.parsing.secrets import redact_assignment, redact_log
+from requorum.parsing.secrets import redact_assignment, redact_host_line, redact_log
 from requorum.platforms.ansible.groups import Entry, Groups, MalformedError
 
 SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")

@@ -10,10 +10,8 @@ from typing import Any
 
 import yaml
 
-from requorum.parsing.bounded_yaml import YamlLimitError, compose
+from requorum.parsing.bounded_yaml import NO_YAML, YamlLimitError, compose, locate_error, without_tabs
 from requorum.parsing.host_patterns import PatternError, expand
-from requorum.parsing.tabs import without_tabs
-from requorum.parsing.yaml_errors import NO_YAML, locate_error
 from requorum.platforms.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
 
 _ALIAS = "!requorum-alias"

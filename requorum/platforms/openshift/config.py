@@ -16,11 +16,16 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, compose
+from requorum.parsing.bounded_yaml import (
+    FAST_LOADER,
+    MAX_ALIASED_IN_CONFIG,
+    NO_YAML,
+    compose,
+    locate_error,
+    without_tabs,
+)
 from requorum.parsing.secrets import redact_value
-from requorum.parsing.tabs import without_tabs
 from requorum.parsing.urls import host_of
-from requorum.parsing.yaml_errors import NO_YAML, locate_error
 
 PATH = "/etc/origin/master/master-config.yaml"
 URLS = "etcdClientInfo.urls"

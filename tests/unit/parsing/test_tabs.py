@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from requorum.facts import manifest
-from requorum.parsing.tabs import without_tabs
+from requorum.parsing.bounded_yaml import without_tabs
 from requorum.platforms.ansible.inventory import Inventory
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.config import MasterConfigError
