@@ -19,11 +19,12 @@ from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
+from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.plugin.steps.step import ATTRIBUTE
 from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
-from runbook import test_2_backup, test_5_rejoin
-from tests.unit.builders import emptied, inventory, leaderless, survey
+from runbook import test_2_backup, test_5_rejoin, test_stale_members
+from tests.unit.builders import conf, emptied, inventory, leaderless, survey
 
 MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
 STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
@@ -108,3 +109,26 @@ def test_a_role_beside_its_step_selects_hosts_in_inventory_order(tmp_path: Path)
     assert survivor != Role.SURVIVOR
     with pytest.raises(SiteError, match="only for shipped steps"):
         Shipped({}, are_checks=False).define(step(41.5, on=survivor)(lambda: None))
+
+
+def test_a_backup_with_the_configuration_of_another_member_is_a_problem() -> None:
+    host, backup = local_host(conf=conf(0)), PurePosixPath("/backup/etcd-config-r1")
+    host.etcd.conf_in = {backup: conf(0)}.get
+    assert test_2_backup.check_copy_owner(host, backup) == []
+    host.etcd.conf_in = {backup: conf(1)}.get
+    [problem] = test_2_backup.check_copy_owner(host, backup)
+    assert (problem.code, problem.summary) == ("backup-of-other-member", f"{backup} contains the configuration of m1.")
+
+
+def test_a_host_that_cannot_be_fenced_does_not_keep_the_next_one_running(monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = (SimpleNamespace(name=one.name, surveyed=one) for one in (leaderless(1), leaderless(2)))
+    errors = {first.name: "Read-only file system", second.name: ""}
+    executor = SimpleNamespace(attempt=lambda changes: errors.pop(changes[0].host))
+    without_action(monkeypatch, test_stale_members)
+    monkeypatch.setattr(test_stale_members, "action", lambda _: nullcontext(executor))
+    monkeypatch.setattr(test_stale_members, "returned_stale_members", lambda _: [first, second])
+    with pytest.raises(ProblemsFoundError) as failed:
+        test_stale_members.test_fence_returned_members(None)
+    [problem] = failed.value.problems
+    assert (problem.code, problem.headline) == ("fence-failed", f"{first.name}: Read-only file system")
+    assert errors == {}

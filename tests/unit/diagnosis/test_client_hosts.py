@@ -286,7 +286,8 @@ def test_survey_is_described() -> None:
         f"by recovery {recovery_marker().recovery}; unreachable then and not restarted since: {M1}",
     ) in describe_host(forced(M1)[name(0)])
     assert len(check_no_pending_restarts(a_master(M0, 0, pending_restarts=("api", "controllers")))) == 2
-    assert len(check_no_pending_restarts(a_node(0, pending_restarts=("flanneld",)))) == 1
+    [pending] = check_no_pending_restarts(a_node(0, pending_restarts=("flanneld",)))
+    assert pending.code == "client-restart-pending"
 
 
 # Changes
@@ -394,6 +395,7 @@ def test_abort_lists_client_files_and_is_refused_for_an_unreachable_host() -> No
         f"{NODE}: Restore /etc/sysconfig/flanneld.",
     )
     assert rollback_plan.hosts == (name(0),)
+    assert [one.code for one in rollback_plan.problems] == ["abort-member-list-unknown"], "the marker has no members"
     refused = plan_rollback(apart(), hosts, there | {M1: SILENT[M1]})
     assert (refused.problems[-1].code, refused.problems[-1].host) == ("abort-client-unreachable", M1)
     assert "no route to host" in refused.problems[-1].summary
@@ -404,3 +406,11 @@ def test_abort_lists_client_files_and_is_refused_for_an_unreachable_host() -> No
     )
     assert any(M0 in problem.headline and M1 in problem.headline for problem in exchanged.problems)
     assert not exchanged.acts
+
+
+def test_read_only_file_system_of_a_client_host(tmp_path: Path) -> None:
+    read_only = replace(a_master(M0, 0, 1, 2), machine=client_machine(M0, unwritable=("/etc/origin/master",)))
+    run = run_on(tmp_path, LOST, at_rest() | {M0: read_only})
+    [problem] = ClientHost(run, M0).problems
+    assert (problem.code, problem.headline) == ("client-read-only", f"{M0}: /etc/origin/master is not writable.")
+    assert ClientHost(run, M1).problems == []

@@ -45,6 +45,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.local_shell import LocalShell, stand_in
 from tests.unit.pods import pod_unit
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
@@ -118,7 +119,7 @@ def test_external_edits_are_kept_and_the_lists_restored(old: str, new: str) -> N
     assert whole.config.text == config(1, 0, 2).replace(old, new)
 
 
-def test_hosts_keep_their_original_urls_if_the_list_check_not_edited_externally() -> None:
+def test_hosts_keep_their_original_urls_if_the_list_was_edited_externally() -> None:
     facts = on(0, config(0).replace("# host 0", "# mine").replace("urls:", "urls:  # mine"), found=config(1, 0, 2))
     edited = master_of(simulated(facts, set_endpoints(facts, names(0, 1), URLS, KNOWN)))
     assert "2379  # mine\n" in edited.config.text
@@ -127,7 +128,7 @@ def test_hosts_keep_their_original_urls_if_the_list_check_not_edited_externally(
 
 def test_external_edit_is_detected() -> None:
     facts = on(0, config(0) + "new: true\n", found=config(0, 1, 2))
-    assert check_not_edited_externally(facts, URLS, KNOWN)
+    assert [one.code for one in check_not_edited_externally(facts, URLS, KNOWN)] == ["abort-client-edited"]
     assert not check_not_edited_externally(on(0, config(0), found=config(0, 1, 2)), URLS, KNOWN)
     assert not check_not_edited_externally(on(0, config(0)), URLS, KNOWN)
 
@@ -207,7 +208,9 @@ def test_hosts_are_recognised_by_name_address_or_localhost() -> None:
     assert endpoints.disagreements(name(0), local, frozenset(names(0)), KNOWN) == []
     foreign = replace(master_of(facts), config=master_config.parse(config(0).replace(name(0), "vip.example.com")))
     assert endpoints.unknown_urls(name(0), foreign, KNOWN) == ["https://vip.example.com:2379"]
-    assert [one.headline for one in endpoints.disagreements(name(0), foreign, frozenset(names(0)), KNOWN)] == [
+    problems = endpoints.disagreements(name(0), foreign, frozenset(names(0)), KNOWN)
+    assert {one.code for one in problems} == {"client-endpoints-differ"}
+    assert [one.headline for one in problems] == [
         f"{name(0)}: etcdClientInfo.urls lists https://vip.example.com:2379, which is not a member.",
         f"{name(0)}: etcdClientInfo.urls does not list the member on {name(0)}.",
     ]
@@ -273,8 +276,10 @@ def test_configmap_list_is_parsed() -> None:
 # The fixture
 
 
-def run_on(tmp_path: Path, *hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
-    found = Run("checks", masters(*lost), tmp_path, "20261125T000000Z", "ada@desk", 1, ())
+def run_on(
+    tmp_path: Path, *hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = (), mode: str = "checks"
+) -> Run:
+    found = Run(mode, masters(*lost), tmp_path, "20261125T000000Z", "ada@desk", 1, ())
     found.survey = survey(*hosts)
     found.diagnosis = diagnose(found.inventory, found.survey)
     return found
@@ -400,6 +405,7 @@ class FakeMasters(live.Masters):
 def test_watch_cache_is_compared_with_etcd(tmp_path: Path) -> None:
     run = run_on(tmp_path, *(on(n, config(0, 1, 2)) for n in range(3)))
     [problem] = FakeMasters(run).check_watch_cache(ClientHost(run, name(0)))
+    assert problem.code == "master-cache-stale"
     assert problem.remedy.endswith("\n  master-restart api")
     assert problem.summary.splitlines()[1:] == [
         "b: revision 5 in the cache, 7 in etcd",
@@ -414,4 +420,24 @@ def test_each_component_is_verified_on_earlier_masters_first(tmp_path: Path) -> 
     last = ClientHost(run, name(2))
     assert FakeMasters(run).unverified_before(last, "controllers") == [name(0)]
     assert FakeMasters(run).unverified_before(last, "api") == []
+    [problem] = FakeMasters(run).check_restart_order(last, "controllers")
+    assert (problem.code, problem.host) == ("master-not-restarted", name(0))
     assert FakeMasters(run).unverified_before(ClientHost(run, name(0)), "controllers") == [], "its own restart is next"
+
+
+def test_moved_manifest_is_reported_with_the_command_that_restores_it(tmp_path: Path) -> None:
+    command = "mv /root/apiserver.yaml /etc/origin/node/pods/"
+    fixture = live.Masters(
+        run_on(tmp_path, on(0, config(0, 1, 2), moved=(command,)), on(1, config(0, 1, 2)), healthy(2))
+    )
+    [problem] = fixture.check_manifests(name(0))
+    assert (problem.code, problem.remedy) == ("master-manifest-moved", f"Move it back:\n  {command}")
+    assert fixture.check_manifests(name(1)) == []
+
+
+def test_refused_write_is_reported_with_the_reason(tmp_path: Path) -> None:
+    run = run_on(tmp_path, *(on(n, config(0, 1, 2)) for n in range(3)), mode="recovery")
+    run.remotes = {name(0): LocalShell(stand_in(tmp_path / "bin", "oc", "echo 'exceeded quota' >&2; exit 1"))}
+    [problem] = live.Masters(run).check_writes(ClientHost(run, name(0)))
+    assert (problem.code, problem.host) == ("master-write-failed", name(0))
+    assert problem.summary.endswith("cannot write with quorum: exceeded quota")
