@@ -1,15 +1,16 @@
-"""Copy directories and save snapshots on a host."""
+"""Copy directories, and save snapshots and logs on a host."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from typing import Protocol, runtime_checkable
 
 from requorum.changes.base import BACKUP_GLOB, Change, quote
 from requorum.changes.sandbox import STOP
 from requorum.facts.config_files import location
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.runtime import TOOL
+from requorum.facts.runtime import LOG, TOOL
 from requorum.progress import seconds_for
 
 SUMS = "SHA256SUMS"
@@ -62,6 +63,8 @@ all_sums() {{  # checksum the files below the current directory in sha256sum's f
     find "${{files[@]}}" "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
 }}"""
 """Defines the shell function `all_sums`, which needs `set -o pipefail`."""
+
+LOG_LINES = 20_000
 
 
 def _status_scratch(backup: str) -> str:
@@ -348,3 +351,57 @@ def saved_hash(database: str) -> str:
     return f"""#: read the hash that was saved with the copy
 {_STATUS}
 {{ read -r saved && [ "$saved" = "$(stamp {quote(database)})" ] && cat; }} 2>/dev/null < {quote(backup)}/{KEYS_HASH}"""
+
+
+@dataclass(frozen=True)
+class SavePodLog(Change):
+    """Write the end of a pod's log to `etcd.log` in a new directory, with its checksum. A complete directory stays.
+
+    The kubelet deletes the log within minutes once the pod is replaced.
+    """
+
+    to: str
+
+    def describe(self) -> str:
+        return f"save the pod's log to {quote(self.to)}/etcd.log"
+
+    def test(self) -> str:
+        return f"[ -f {quote(self.to)}/{SUMS} ]"
+
+    def act(self) -> str:
+        to, part = quote(self.to), quote(f"{self.to}.part")
+        return f"""{LOG}
+rm -rf {part} && mkdir -p "$(dirname {to})" && mkdir -m 0700 {part} || return 1
+pod_log {LOG_LINES} > {part}/etcd.log
+(cd {part} && sha256sum ./etcd.log > {SUMS}) && mv -T {part} {to}"""
+
+
+@runtime_checkable
+class SnapshotProvider(Protocol):
+    """Implemented by the `ClientState` of a platform that has its own way to save a snapshot."""
+
+    def saves_snapshots(self, facts: HostFacts) -> bool:
+        """Return whether the platform's method applies to the member on this host."""
+
+    def save_snapshot(self, facts: HostFacts, directory: str) -> Change:
+        """Return the change that saves a snapshot in a directory."""
+
+    def remove_partial_snapshot(self, facts: HostFacts) -> Change:
+        """Return the change that removes what an interrupted `save_snapshot` has left behind."""
+
+
+def snapshot_change(facts: HostFacts, directory: str) -> Change:
+    """Return the change that saves a snapshot of this host's member in a directory."""
+    provider = _provider(facts)
+    return provider.save_snapshot(facts, directory) if provider else SaveSnapshot(facts.name, directory)
+
+
+def snapshot_cleanup(facts: HostFacts) -> list[Change]:
+    """Return the changes that remove what an interrupted snapshot may have left outside the backup directory."""
+    provider = _provider(facts)
+    return [provider.remove_partial_snapshot(facts)] if provider else []
+
+
+def _provider(facts: HostFacts) -> SnapshotProvider | None:
+    providers = (client for client in facts.clients.values() if isinstance(client, SnapshotProvider))
+    return next((provider for provider in providers if provider.saves_snapshots(facts)), None)

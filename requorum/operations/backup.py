@@ -20,8 +20,7 @@ from requorum.changes import (
     RestoreFile,
     SaveSnapshot,
 )
-from requorum.changes.backup import OTHER_FILES
-from requorum.changes.snapshot import snapshot_change
+from requorum.changes.backup import OTHER_FILES, snapshot_change
 from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes, seconds_to_load
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from requorum.changes import Change
-from requorum.changes.snapshot import snapshot_cleanup
+from requorum.changes.backup import snapshot_cleanup
 from requorum.etcd.config.env_file import FORCE_LINES, UNFORCE, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
 from requorum.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.changes import Change
-from requorum.changes.pod_log import SavePodLog
+from requorum.changes.backup import SavePodLog
 from requorum.etcd.config.manifest import unforce_command, with_force
 from requorum.etcd.config.model import ConfigError
 from requorum.facts import manifest

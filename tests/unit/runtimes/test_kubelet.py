@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError
-from requorum.changes.pod_log import SavePodLog
+from requorum.changes.backup import SavePodLog
 from requorum.etcd.config.manifest import with_force
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import IS_RUNNING
