@@ -7,8 +7,8 @@ import shlex
 from pathlib import PurePosixPath
 
 from requorum.changes.backup import SUMS
-from requorum.engine.comparisons.keys import fetched_store
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
+from requorum.engine.survey.member_data import fetched_store
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem

@@ -10,21 +10,18 @@ import hashlib
 import json
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice, pairwise
 
 from requorum import progress
 from requorum.engine.comparisons.member_hash import COMPACTED
-from requorum.engine.snapshots.file import FileImage
 from requorum.engine.snapshots.store import KeyValue, SnapshotStore
 from requorum.engine.snapshots.upload import DIGEST
-from requorum.engine.survey.member_data import fetch_database
-from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
 from requorum.facts import key_pages
 from requorum.facts.shell import CTL
-from requorum.remote import Remote, temp_directory
+from requorum.remote import Remote
 
 KEYS_SHOWN = 10
 FUTURE = "future revision"
@@ -89,13 +86,6 @@ class SavedKeys:
                 yield key
                 used = 0
             used += size + _KEY_OVERHEAD
-
-
-@contextmanager
-def fetched_store(remote: Remote, database: str) -> Iterator[SnapshotStore]:
-    """Fetch a database that etcd is not writing to, and yield its store. Raises DataError and RemoteError."""
-    with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
-        yield SnapshotStore(FileImage(file))
 
 
 @dataclass(frozen=True)
@@ -174,12 +164,11 @@ class KeyComparison:
         seconds = progress.seconds_for(5 * len(pages) * self.saved.page_bytes, base=330)
         result = self.remote.run(_GET + script, stdin=stdin, seconds=seconds)
         if result.exit != 0:
-            raise self._unexpected(result.stderr.strip().rpartition("\n")[2] or f"exit code {result.exit}")
+            raise self._unexpected(result.stderr.strip() or f"exit code {result.exit}")
         return result.stdout
 
     def _unexpected(self, found: str) -> UnexpectedOutputError:
-        advice = "Check etcd's service log, then rerun."
-        return UnexpectedOutputError(self.remote.name, expected="the member's keys", found=found, advice=advice)
+        return unexpected_answer(self.remote, "the member's keys", found)
 
     def _describe(self, difference: Difference) -> str:
         """Describe a difference without showing a value."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from requorum import progress
 from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
 from requorum.facts import key_pages
 from requorum.facts.api import Hash, checksum_command, hash_command, parse_hash
 from requorum.facts.host import HostFacts
@@ -37,10 +37,7 @@ def require_revision(remote: Remote, revision: int) -> None:
     """Raise UnexpectedOutputError if the member has compacted a revision, or has not reached it."""
     result = remote.run(harmless(f"{CTL}ctl get {PROBE} --keys-only --rev={revision}"), seconds=30)
     if result.exit != 0:
-        found, advice = result.stderr.strip().rpartition("\n")[2], "Check etcd's service log, then rerun."
-        raise UnexpectedOutputError(
-            remote.name, expected=f"the keys at revision {revision}", found=found, advice=advice
-        )
+        raise unexpected_answer(remote, f"the keys at revision {revision}", result.stderr)
 
 
 def count_keys(remote: Remote, facts: HostFacts, revision: int) -> int | None:

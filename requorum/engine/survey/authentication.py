@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.auth_store import ROOT, AuthStore
 from requorum.facts import login
 from requorum.facts.api import denial_in
@@ -81,7 +81,7 @@ class LoginCheck:
         if result.exit != 0:
             if error := denial_in(result.stderr):
                 return True, [authentication.denial(survivor, self.auth, error)]
-            raise _unexpected(remote, "a list of users", result.stderr)
+            raise unexpected_answer(remote, "a list of users", result.stderr)
 
         @cache
         def is_root(user: str) -> bool:
@@ -115,11 +115,4 @@ def _read(remote: Remote, command: str, parse: Callable[[str], Parsed], expected
             raise ValueError(result.stderr or f"exit {result.exit}")
         return parse(result.stdout)
     except ValueError as error:
-        raise _unexpected(remote, expected, str(error)) from None
-
-
-def _unexpected(remote: Remote, expected: str, error: str) -> UnexpectedOutputError:
-    found = error.strip().rpartition("\n")[2]
-    return UnexpectedOutputError(
-        remote.name, expected=expected, found=found, advice="Check etcd's service log, then rerun."
-    )
+        raise unexpected_answer(remote, expected, str(error)) from None

@@ -13,16 +13,14 @@ from dataclasses import replace
 from itertools import combinations
 
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
-from requorum.engine.snapshots.file import FileImage
-from requorum.engine.snapshots.store import SnapshotStore
-from requorum.engine.survey.member_data import SEGMENTS, fetch_database, read_data
+from requorum.engine.survey.member_data import SEGMENTS, fetched_store, read_data, read_settled
 from requorum.engine.survey.shared_history import find_unrelated
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
-from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+from requorum.remote import Remote, RemoteError, harmless
 
 _COUNT_KEYS = harmless(
     f"{CTL}listed=$(PATIENCE=25s ctl get '' --prefix --keys-only --limit=1 -w json) || exit\n"
@@ -80,18 +78,9 @@ def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:
         alarms=(),
         size=status.db_bytes,
     )
-    try:
-        data = read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
-        # A record that is read while etcd writes it looks damaged.
-        return (
-            read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
-            if data.error
-            else data
-        )
-    except LocalDiskFullError:
-        raise
-    except RemoteError as error:
-        return unreadable(str(error), unread=True)
+    return read_settled(
+        lambda: read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
+    )
 
 
 def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
@@ -131,8 +120,7 @@ def _count_keys(remote: Remote, facts: HostFacts) -> int | None:
             return int(remote.run(_COUNT_KEYS, seconds=30).stdout)
         if facts.data is not None and facts.data.unwritten:
             return 0
-        path = f"{facts.conf.snap_dir}/db"
-        with temp_directory() as directory, fetch_database(remote, path, directory).open("rb") as file:
-            return SnapshotStore(FileImage(file)).key_count
+        with fetched_store(remote, f"{facts.conf.snap_dir}/db") as store:
+            return store.key_count
     except (RemoteError, DataError, ValueError):
         return None

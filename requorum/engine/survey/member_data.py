@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from requorum.engine.snapshots.file import FileImage
+from requorum.engine.snapshots.store import SnapshotStore
 from requorum.engine.survey import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.data_dir import DataDir, inspect_data
+from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
@@ -20,7 +21,7 @@ from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_l
 from requorum.etcd.storage.wal.log import Entries, Log
 from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
-from requorum.remote import Remote, temp_directory, transfer
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory, transfer
 from requorum.remote.client import BULK_BYTES
 from requorum.remote.watch import with_watch
 
@@ -50,6 +51,22 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError, version: 
         if is_exhausted or data.log is None or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
             return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data, version))
         newest *= 2
+
+
+def read_settled(read: Callable[[], DataDir], *, is_in_use: bool = True) -> DataDir:
+    """Read a data directory. Failures are reported in `error`, except that LocalDiskFullError is raised.
+
+    One that etcd may be using is read again after an error, because a file looks damaged in the middle of a write.
+    """
+    try:
+        found = read()
+        for _ in range(5 if found.busy else 1):
+            found = read() if found.error and is_in_use else found
+        return found
+    except LocalDiskFullError:
+        raise
+    except RemoteError as error:
+        return unreadable(str(error), unread=True)
 
 
 def _raft_membership(remote: Remote, snap: str, settled: int) -> ConfState | None:
@@ -184,3 +201,10 @@ def fetch_database(remote: Remote, path: str, directory: Path) -> Path:
 def entries_from(data: DataDir) -> int:
     """Return the index of the first WAL entry that a prediction needs."""
     return max(data.consistent_index or 0, data.log.snapshot_index if data.log else 0) + 1
+
+
+@contextmanager
+def fetched_store(remote: Remote, database: str) -> Iterator[SnapshotStore]:
+    """Fetch a database that etcd is not writing to, and yield its store. Raises DataError and RemoteError."""
+    with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
+        yield SnapshotStore(FileImage(file))

@@ -22,7 +22,7 @@ from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
 from requorum.engine.survey.discovery import Hints, discover
 from requorum.engine.survey.histories import read_histories
-from requorum.engine.survey.member_data import read_data
+from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.engine.survey.shared_history import find_unrelated, have_common_record
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
@@ -56,7 +56,6 @@ from requorum.facts.service import Unit
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
 from requorum.remote import (
-    LocalDiskFullError,
     LoginRefusedError,
     Output,
     Remote,
@@ -359,12 +358,7 @@ class Surveyor:
     def _read_nearby(self, remote: Remote, path: str, with_data: Sequence[HostFacts]) -> NearbyData:
         # If the path is a WAL directory that is no longer configured, its database is next to it.
         member = path.removesuffix("/wal")
-        try:
-            data = _read_directories(remote, f"{member}/wal", f"{member}/snap")
-        except LocalDiskFullError:
-            raise
-        except RemoteError as error:
-            return NearbyData(path, unreadable(str(error), unread=True))
+        data = read_settled(lambda: _read_directories(remote, f"{member}/wal", f"{member}/snap"), is_in_use=False)
         own, others = (remote, f"{member}/snap"), {f.name: (self.remotes[f.name], f.conf.snap_dir) for f in with_data}
         related = [name for name, at in others.items() if data.db and have_common_record(own, data.db.revision, at)]
         return NearbyData(path, data, frozenset(related))
@@ -380,22 +374,8 @@ class Surveyor:
         """Read a member's data directory. Failures are reported in `error`, except that LocalDiskFullError is raised."""
         if facts.machine.data_hidden:
             return unreadable(facts.machine.data_hidden)
-        read = partial(
-            _read_directories,
-            self.remotes[facts.name],
-            facts.conf.wal_dir,
-            facts.conf.snap_dir,
-            facts.machine.etcd_version,
-        )
-        try:
-            found = read()
-            for _ in range(5 if found.busy else 1):  # a file that is read in the middle of a write looks damaged
-                found = read() if found.error else found
-            return found
-        except LocalDiskFullError:
-            raise
-        except RemoteError as error:
-            return unreadable(str(error), unread=True)
+        remote, conf = self.remotes[facts.name], facts.conf
+        return read_settled(lambda: _read_directories(remote, conf.wal_dir, conf.snap_dir, facts.machine.etcd_version))
 
 
 @dataclass(frozen=True)
@@ -645,3 +625,9 @@ def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFact
     located = with_move(facts, address, resolved, stalled=is_stalled(reached))
     remote.variables = located.variables
     return located
+
+
+def unexpected_answer(remote: Remote, expected: str, error: str) -> UnexpectedOutputError:
+    """Return the error for a request that etcd did not answer as expected. Only the last line of `error` is shown."""
+    found, advice = error.strip().rpartition("\n")[2], "Check etcd's service log, then rerun."
+    return UnexpectedOutputError(remote.name, expected=expected, found=found, advice=advice)
