@@ -16,7 +16,7 @@ from requorum.diagnosis.preflight.hosts import LEAVE_OUT
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
-from requorum.engine.survey.shared_history import have_common_record
+from requorum.engine.survey.histories import have_common_record
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.api import LEARNER_REFUSAL
 from requorum.facts.host import HostFacts

@@ -21,9 +21,8 @@ from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
 from requorum.engine.survey.discovery import Hints, discover
-from requorum.engine.survey.histories import read_histories
+from requorum.engine.survey.histories import find_unrelated, have_common_record, read_histories
 from requorum.engine.survey.member_data import read_data, read_settled
-from requorum.engine.survey.shared_history import find_unrelated, have_common_record
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir, unreadable

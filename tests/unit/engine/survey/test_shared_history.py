@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.shared_history import find_unrelated
+from requorum.engine.survey.histories import find_unrelated
 from requorum.etcd.storage.backend import read_image
 from requorum.facts.host import HostFacts
 from tests.unit.builders import conf, data, facts, name
