@@ -28,9 +28,9 @@ from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis import backup_source
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
-from requorum.engine.backups.contents import verify_snapshot, verify_v2
 from requorum.engine.backups.lineage import find_bumps, find_predecessors
 from requorum.engine.backups.store import BackupStore, Pruned
+from requorum.engine.backups.verification import verify_snapshot, verify_v2
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.errors import DataError

@@ -23,7 +23,7 @@ from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import Noted
 from requorum.audit.render import write_all
 from requorum.audit.verify import Status, verify
-from requorum.engine.backups.contents import verify_snapshot
+from requorum.engine.backups.verification import verify_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
 from tests.unit.facts.samples import Sample
