@@ -15,7 +15,7 @@ from functools import cached_property
 from itertools import islice, pairwise
 
 from requorum import progress
-from requorum.engine.comparisons.member_hash import COMPACTED
+from requorum.engine.comparisons.hashes import COMPACTED
 from requorum.engine.snapshots.store import KeyValue, SnapshotStore
 from requorum.engine.snapshots.upload import DIGEST
 from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer

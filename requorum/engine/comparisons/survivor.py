@@ -8,9 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar
 
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
+from requorum.engine.comparisons.hashes import DatabaseFile, count_keys, has_same_hash, page_bounds
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
-from requorum.engine.comparisons.member_hash import count_keys, page_bounds
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.survey.member_data import fetched_store
 from requorum.engine.survey.surveyor import UnexpectedOutputError

@@ -19,9 +19,8 @@ from requorum import invocation
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unreachable import Survey, likely_urls
-from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
+from requorum.engine.comparisons.hashes import COMPACTED, DatabaseFile, has_same_hash, page_bounds, require_revision
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
-from requorum.engine.comparisons.member_hash import COMPACTED, page_bounds, require_revision
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.lock import LockedError
 from requorum.engine.run import Run

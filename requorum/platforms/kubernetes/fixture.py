@@ -20,7 +20,7 @@ from requorum.diagnosis.endpoints import (
     uses_own_member,
 )
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.engine.comparisons.member_hash import page_bounds
+from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
