@@ -18,9 +18,8 @@ from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, list_backups
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, needs_snapshot, with_snapshots
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.store import backups_directory
-from requorum.engine.snapshots.archives import is_archive, newest_candidates
 from requorum.engine.snapshots.file import SnapshotError, read_local
-from requorum.engine.snapshots.unpack import NoSnapshotError, unpack
+from requorum.engine.snapshots.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts import snapshot_files

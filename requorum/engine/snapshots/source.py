@@ -15,10 +15,9 @@ from pathlib import Path, PurePosixPath
 
 from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, read_backup
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, list_snapshots
-from requorum.engine.snapshots.archives import is_archive, read_archive, read_newest
 from requorum.engine.snapshots.file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.engine.snapshots.search import find_skipped, search_control_node, search_host, search_runs
-from requorum.engine.snapshots.unpack import read_any
+from requorum.engine.snapshots.unpack import is_archive, read_any, read_archive, read_newest
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.inventory.problem import printable
 from requorum.problems import Problem
