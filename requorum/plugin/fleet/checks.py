@@ -22,7 +22,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.evidence import RENDERERS
-from requorum.plugin.fleet import junit, output
+from requorum.plugin.fleet import output
 from requorum.plugin.fleet.entries import Entry, Findings, read_entries
 from requorum.plugin.fleet.forks import Forks
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, UNCHANGED, tally
@@ -117,7 +117,7 @@ class _Fleet:
         if option.xmlpath:
             path = Path(os.path.expandvars(option.xmlpath)).expanduser()
             try:
-                junit.merge(((entry, folder / _JUNIT) for entry, folder in self._parts), path)
+                output.write_junit(((entry, folder / _JUNIT) for entry, folder in self._parts), path)
             except OSError as error:
                 self._write(labelled("error", f"{path} cannot be written: {error.strerror}. {UNCHANGED}"), red=True)
                 codes.append(FAILED)

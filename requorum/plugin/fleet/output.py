@@ -1,12 +1,14 @@
-"""What the checks of a fleet print: a line as each cluster ends, then the failures, the reports and one table."""
+"""The output of a fleet's checks: a line as each cluster ends, the failures, the reports, one table, and `--junit-xml`."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
-from requorum.audit.text import size
+from requorum.audit.text import size, visible
 from requorum.audit.times import age
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.survey.cluster_status import ClusterStatus
@@ -71,3 +73,24 @@ def _figures(status: ClusterStatus) -> tuple[str, ...]:
     if status.backup_seconds is not None:
         backup = age(max(0, status.backup_seconds))
     return status.verdict or _UNKNOWN, tolerates, database, certificates, backup
+
+
+def write_junit(parts: Iterable[tuple[Entry, Path]], to: Path) -> None:
+    """Write the clusters' files as one. Checks that did not reach their end count as an error. Raises OSError."""
+    root = ElementTree.Element("testsuites", name="requorum check")
+    for entry, file in parts:
+        name = visible(entry.name)
+        try:
+            suite = next(ElementTree.parse(file).iter("testsuite"))
+        except (OSError, ElementTree.ParseError, StopIteration):
+            suite = ElementTree.Element("testsuite", tests="0", failures="0", errors="0", skipped="0")
+        suite.set("name", name)
+        for case in suite.iter("testcase"):
+            case.set("classname", f"{name}.{case.get('classname', '')}")
+        if entry.exit not in (DONE, FAILED, NONE_CHOSEN):
+            case = ElementTree.SubElement(suite, "testcase", classname=name, name="checks")
+            ElementTree.SubElement(case, "error", message=result_of(entry).lower()).text = visible(entry.output)
+            for count in ("tests", "errors"):
+                suite.set(count, str(int(suite.get(count, "0")) + 1))
+        root.append(suite)
+    ElementTree.ElementTree(root).write(to, encoding="utf-8", xml_declaration=True)
