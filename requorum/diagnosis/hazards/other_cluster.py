@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
-from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, NO_RESPONSE
+from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, as_if_empty
 from requorum.diagnosis.keep_stopped import keep_stopped_command
 from requorum.diagnosis.restore.records import find_restored_cluster, find_superseded
 from requorum.diagnosis.verdict.lineage import first_difference
@@ -25,7 +25,6 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.bump import is_bumped
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
-from requorum.facts.v2_api import NOT_QUERIED
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -149,12 +148,7 @@ class OtherCluster:
 
     def disregarded_in(self, survey: Survey) -> Survey:
         """Return the survey as it would be if these hosts had stayed empty."""
-        emptied = {
-            facts.name: replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None)
-            for facts in self.hosts
-        }
-        alone = {f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=f.on_disk) for f in self.entangled}
-        return {**survey, **emptied, **alone}
+        return as_if_empty(survey, self.hosts, self.entangled)
 
 
 def find_other_cluster(inventory: Inventory, survey: Survey) -> OtherCluster | None:

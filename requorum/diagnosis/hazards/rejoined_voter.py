@@ -9,6 +9,7 @@ keeps every write that this quorum has acknowledged.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.diagnosis.bump import can_bump
@@ -62,11 +63,14 @@ class RejoinedVoters:
 
     def disregarded_in(self, survey: Survey) -> Survey:
         """Return the survey as it would be if these hosts had stayed empty."""
-        emptied = {
-            f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None) for f in self.hosts
-        }
-        alone = replace(self.survivor, api=NO_RESPONSE, v2=NOT_QUERIED, data=self.survivor.on_disk)
-        return {**survey, **emptied, alone.name: alone}
+        return as_if_empty(survey, self.hosts, [self.survivor])
+
+
+def as_if_empty(survey: Survey, hosts: Sequence[HostFacts], dependent: Sequence[HostFacts]) -> Survey:
+    """Return the survey in which `hosts` have no data, and the members that had a quorum only with them do not respond."""
+    emptied = {f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None) for f in hosts}
+    alone = {f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=f.on_disk) for f in dependent}
+    return {**survey, **emptied, **alone}
 
 
 def find_rejoined_voters(survey: Survey) -> RejoinedVoters | None:

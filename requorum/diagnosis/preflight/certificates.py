@@ -10,22 +10,25 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from urllib.parse import urlsplit
 
 from cryptography import x509
 
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
-from requorum.diagnosis.preflight.kubeadm_certificates import (
-    LOOPBACK,
-    clients_to_issue,
-    signing_certificate,
-    signing_faults,
-)
 from requorum.facts import ca
-from requorum.facts.certificates import PAIRS, CertificateFile, is_address, matches_name, names_in, trust_mismatch
+from requorum.facts.ca import Ca
+from requorum.facts.certificates import (
+    PAIRS,
+    CertificateFile,
+    is_address,
+    matches_name,
+    names_in,
+    trust_mismatch,
+    trusted_by,
+)
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.kubeadm_pki import CLIENTS
+from requorum.facts.kubeadm_pki import API_SERVER, CLIENTS, KubeadmPki
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -34,6 +37,9 @@ MAX_COMMON_NAME = 64
 
 _SAFE_NAME = re.compile(r"[A-Za-z0-9.:_-]+")
 _FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
+
+LOOPBACK = ("localhost", "127.0.0.1", "::1")
+"""kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""
 
 
 @dataclass(frozen=True)
@@ -342,3 +348,61 @@ def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survi
         "Do not scale up with the cluster's installer: it would silently create a new CA that no member trusts."
     )
     return [f"{reason}\n{consequence}\n{remedy}"]
+
+
+def signing_faults(pki: KubeadmPki, now: datetime) -> tuple[str, ...]:
+    """Return why a node that has the CA's key cannot sign, one sentence per fault."""
+    key, certificate = f"{pki.directory}/ca.key", f"{pki.directory}/ca.crt"
+    if not pki.has_openssl:
+        return ("The openssl command is not installed.",)
+    if not pki.public:
+        return (f"{key} has a passphrase or is damaged.",)
+    own = signing_certificate(pki)
+    if own is None:
+        return (f"{certificate} is missing, or is not the certificate of {key}.",)
+    if not own.not_valid_before_utc <= now <= own.not_valid_after_utc:
+        return (f"The CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}.",)
+    return ()
+
+
+def signing_certificate(pki: KubeadmPki) -> x509.Certificate | None:
+    """Return the certificate that belongs to the CA's key; None if there is none."""
+    return Ca(certificate=pki.certificate, public=pki.public).own
+
+
+def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissue: bool) -> list[str]:
+    """Return the client certificates that a node lacks. With `reissue`, add those that etcd would not accept."""
+    now = host_time(host)
+
+    def is_usable(pem: bytes) -> bool:
+        chain = _chain(pem)
+        return bool(chain and trusted_by(chain, trusted)) and now <= chain[0].not_valid_after_utc
+
+    clients = host.ca.kubeadm.clients if host.ca.kubeadm else ()
+    return [kind for kind, pem in clients if not pem or (reissue and not is_usable(pem))]
+
+
+def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
+    """Return a problem for each of a node's client certificates that is missing, or expires within `days`."""
+    pki, now = host.ca.kubeadm, host_time(host)
+    if pki is None:
+        return []
+    problems = []
+    for kind, pem in pki.clients:
+        path, name = f"{pki.stem(kind)}.crt", kind if kind == API_SERVER else f"etcd-{kind}"
+        if not (chain := _chain(pem)):
+            summary = f"{path} or its key is missing or damaged."
+            remedy = f"Move both files aside, and create them again:\nkubeadm init phase certs {name}"
+            problems.append(Problem("certificate-unreadable", host.name, summary, remedy))
+        elif (end := chain[0].not_valid_after_utc) <= now + timedelta(days=days):
+            code, verb = ("certificate-expired", "expired") if end < now else ("certificate-expiring", "expires")
+            summary = f"{path} {verb} on {end:%Y-%m-%d %H:%M} UTC."
+            problems.append(Problem(code, host.name, summary, f"Renew it:\nkubeadm certs renew {name}"))
+    return problems
+
+
+def _chain(pem: bytes) -> list[x509.Certificate]:
+    try:
+        return x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        return []

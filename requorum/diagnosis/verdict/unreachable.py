@@ -65,9 +65,7 @@ def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
 
 def is_listening(addresses: Collection[str], survey: Survey) -> bool:
     """Return whether a reached host could connect to an etcd URL at one of these addresses."""
-    return any(
-        urlsplit(url).hostname in addresses for facts in reached_hosts(survey) for url in facts.listening_peer_urls
-    )
+    return bool(describe_listeners(addresses, survey))
 
 
 def addresses_of_member(member: Member | DbMember) -> set[str]:

@@ -16,8 +16,12 @@ from lab import pki
 from requorum import operations
 from requorum.changes import Change
 from requorum.changes.certificates import SIGNED, signed_path
-from requorum.diagnosis.preflight.certificates import CertificateOrder, certificate_orders, host_time
-from requorum.diagnosis.preflight.kubeadm_certificates import check_client_certificates
+from requorum.diagnosis.preflight.certificates import (
+    CertificateOrder,
+    certificate_orders,
+    check_client_certificates,
+    host_time,
+)
 from requorum.facts import ca, certificate_requests, certificates, preamble
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
