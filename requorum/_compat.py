@@ -80,26 +80,19 @@ MODULES: dict[str, dict[str, str]] = {
         "keep_data": "requorum.operations.backup.back_up_data",
         "keep_v2": "requorum.operations.backup.back_up_v2",
         "remove_half_copies": "requorum.operations.backup.remove_partial_copies",
-        "restore_configuration": "requorum.operations.backup.restore_configuration",
-        "save_snapshot": "requorum.operations.backup.save_snapshot",
     },
     "operations.certificates": {
         "bring": "requorum.operations.certificates.deliver",
         "forget": "requorum.operations.certificates.remove_requests",
         "place": "requorum.operations.certificates.install",
         "put_back": "requorum.operations.certificates.roll_back",
-        "request": "requorum.operations.certificates.request",
-        "sign": "requorum.operations.certificates.sign",
     },
     "operations.etcd": {
         "boot_as_found": "requorum.operations.etcd.restore_boot_state",
-        "clear_start_path": "requorum.operations.etcd.clear_start_path",
-        "force_new_cluster": "requorum.operations.etcd.force_new_cluster",
         "keep_tail": "requorum.operations.etcd.commit_wal",
         "let_run": "requorum.operations.etcd.start_without_quorum",
         "let_start": "requorum.operations.etcd.clear_force_and_fence",
         "lift_no_space": "requorum.operations.etcd.disarm_nospace",
-        "move_data_aside": "requorum.operations.etcd.move_data_aside",
         "move_data_back": "requorum.operations.etcd.restore_data",
         "name_joiner": "requorum.operations.etcd.list_members_for_joiner",
         "name_members": "requorum.operations.etcd.list_members",
@@ -109,8 +102,6 @@ MODULES: dict[str, dict[str, str]] = {
         "put_log_back_to_meet": "requorum.operations.etcd.restore_wal_for_rejoin",
         "start_as_found": "requorum.operations.etcd.restore_run_state",
         "start_at_boot": "requorum.operations.etcd.enable_at_boot",
-        "start_joiner": "requorum.operations.etcd.start_joiner",
-        "stop": "requorum.operations.etcd.stop",
         "take_force_away": "requorum._compat._take_force_away",
     },
     "operations.fence": {
@@ -142,12 +133,7 @@ MODULES: dict[str, dict[str, str]] = {
         "restart": "requorum.platforms.openshift.operations.restart",
     },
     "operations.membership": {
-        "add_learner": "requorum.operations.membership.add_learner",
-        "add_voter": "requorum.operations.membership.add_voter",
         "advertise": "requorum.operations.membership.update_peer_urls",
-        "promote": "requorum.operations.membership.promote",
-        "remove": "requorum.operations.membership.remove",
-        "remove_all_but_itself": "requorum.operations.membership.remove_all_but_itself",
         "take_out": "requorum.operations.membership.remove_joiner",
     },
     "operations.probe": {
@@ -437,8 +423,6 @@ def _new_module(name: str) -> ModuleType:
 
 def _add_old_names(module: ModuleType) -> None:
     for old, new in MODULES[module.__name__.removeprefix("requorum.")].items():
-        if new == f"{module.__name__}.{old}":
-            continue
         value = resolve_name(new)
         if new in AS_CONSTANT:
             value = value()
