@@ -7,7 +7,6 @@ import signal
 import subprocess
 import time
 from dataclasses import dataclass
-from pathlib import Path
 
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.recording import recorded_command, recorded_errors, recorded_output
@@ -48,7 +47,3 @@ class LocalRunner:
         stdout, stderr = recorded_output(script, result.stdout), recorded_errors(result.stderr)
         self.on_command(CommandEnded(self.name, recorded_command(script), result.exit, took, stdout, stderr, change))
         return result
-
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        """Raise NotImplementedError: the control node never fetches from itself."""
-        raise NotImplementedError(f"cannot fetch {to} from the control node itself")
