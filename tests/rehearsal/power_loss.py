@@ -16,7 +16,6 @@ from requorum.engine.survey.member_data import predict_keys
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request
-from requorum.etcd.storage.wal.log import read_entries
 from tests.rehearsal.client_load import Load
 from tests.rehearsal.runbook_runs import Done
 from tests.stored_keys import keys_at
@@ -25,6 +24,7 @@ from tests.tail.tail_host import LocalHost, facts_of, read
 from tests.tail.tail_images import KINDS, Newest
 from tests.tail.tail_images import commit_below as commit_below
 from tests.tail.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
+from tests.unit.etcd.wal_writer import read_entries
 
 LOCAL_ETCD = Etcd(Path("/usr/bin"))
 V2_KEYS = rb"/v2-load/\d+/\d{6}"

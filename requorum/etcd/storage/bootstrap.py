@@ -39,7 +39,7 @@ EVERY = 32
 
 @dataclass(slots=True)
 class BootstrapDetector:
-    """Collect evidence from every entry of a WAL. Pass `visit` to `read_entries`."""
+    """Collect evidence from every entry of a WAL. Pass `visit` to `LogReader.read`."""
 
     wrote: bool = False
     """Some entry may be a client's v2 or v3 write. An entry that is not recognized counts as one."""

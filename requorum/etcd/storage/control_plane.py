@@ -43,7 +43,7 @@ _OWN_KEY = re.compile(
 
 @dataclass(slots=True)
 class UserWrites:
-    """Collect the first keys in a WAL that a user may have written. Pass `visit` to `read_entries`."""
+    """Collect the first keys in a WAL that a user may have written. Pass `visit` to `LogReader.read`."""
 
     keys: tuple[str, ...] = ()
     has_own_objects: bool = False

@@ -317,7 +317,7 @@ class WalScan:
         return self._reader.offset if self._reader else 0
 
     def read(self, segments: Sequence[tuple[str, Content]], above: int | None) -> tuple[Log, Entries]:
-        """Return what `read_entries` returns. Raises DataError, after which the next call starts over."""
+        """Return what `LogReader.read` returns. Raises DataError, after which the next call starts over."""
         reader, self._reader = self._reader, None
         if reader is None or (above is not None and (reader.above is None or above < reader.above)):
             reader, self.detector, self.writes = LogReader(above), BootstrapDetector(), UserWrites()

@@ -14,9 +14,9 @@ from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_keys,
 from requorum.etcd.storage.mvcc import Key
 from requorum.etcd.storage.uncommitted import SHOWN, read_tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.etcd.storage.wal.log import Entry, read_entries
+from requorum.etcd.storage.wal.log import Entry
 from tests.unit.etcd.request_writer import a_put, deletion, entries, framed, grant, put, request, txn, v2
-from tests.unit.etcd.wal_writer import FIRST, Writer, read_log
+from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries, read_log
 from tests.unit.facts.samples import VERSIONS, Sample
 
 

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Sequence
 
 from requorum.etcd.storage.wal.decode import Content
-from requorum.etcd.storage.wal.log import Log, Visitor, read_entries
+from requorum.etcd.storage.wal.log import Entries, Log, LogReader, Visitor
 from requorum.etcd.storage.wal.segment import crc32c
 
 FIRST = f"{0:016x}-{0:016x}.wal"
@@ -63,3 +63,9 @@ def snap_file(index: int, term: int, conf: bytes = bytes([0x08, 7])) -> tuple[st
     metadata = bytes([0x0A, len(conf)]) + conf + field(2, index) + field(3, term)
     inner = bytes([0x12, len(metadata)]) + metadata
     return f"{term:016x}-{index:016x}.snap", bytes([0x08, 1, 0x12, len(inner)]) + inner
+
+
+def read_entries(
+    segments: Sequence[tuple[str, Content]], above: int | None, visit: Visitor | None = None
+) -> tuple[Log, Entries]:
+    return LogReader(above).read(segments, visit)

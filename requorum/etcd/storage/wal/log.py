@@ -124,26 +124,8 @@ class Entries:
         return Entries(self.contents, self.first + skipped, self.locations[skipped:])
 
 
-def read_entries(
-    segments: Sequence[tuple[str, Content]], above: int | None, visit: Visitor | None = None
-) -> tuple[Log, Entries]:
-    """Return a summary of the WAL, and its entries above an index.
-
-    `segments` gives the name and complete content of consecutive segments, in any order, including the newest. The
-    content must include the trailing zeros, which distinguish a torn record from a truncated file. One segment is
-    enough unless the result has `needs_more`. If `above` is None, no entries are returned. `visit` is called for every
-    entry, in the order written.
-
-    The WAL is read in one pass. That takes about ten megabytes of memory whatever the size of the segments, plus eight
-    bytes for each returned entry.
-
-    Raises DataError for a wrong checksum (except in a torn last record), a gap, or a file that is not a WAL.
-    """
-    return LogReader(above).read(segments, visit)
-
-
 class LogReader:
-    """Reads a WAL, and later only the records that were appended to its newest segment. See `read_entries`."""
+    """Reads a WAL, and later only the records that were appended to its newest segment."""
 
     def __init__(self, above: int | None) -> None:
         self.above = above
@@ -157,7 +139,17 @@ class LogReader:
         self._is_empty, self._empty_vote_term, self._is_restored = False, 0, False
 
     def read(self, segments: Sequence[tuple[str, Content]], visit: Visitor | None = None) -> tuple[Log, Entries]:
-        """Return what `read_entries` returns, calling `visit` only for the entries that are new to this reader.
+        """Return a summary of the WAL, and its entries above the index `above`.
+
+        `segments` gives the name and complete content of consecutive segments, in any order, including the newest. The
+        content must include the trailing zeros, which distinguish a torn record from a truncated file. One segment is
+        enough unless the result has `needs_more`. If `above` is None, no entries are returned. `visit` is called for every
+        entry that is new to this reader, in the order written.
+
+        The WAL is read in one pass. That takes about ten megabytes of memory whatever the size of the segments, plus eight
+        bytes for each returned entry.
+
+        Raises DataError for a wrong checksum (except in a torn last record), a gap, or a file that is not a WAL.
 
         A later call must pass the same segments, unchanged up to `offset` in the newest. After a DataError the reader
         must not be used again.

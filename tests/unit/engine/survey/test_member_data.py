@@ -14,12 +14,11 @@ from requorum.engine.survey.member_data import compute_expected_state, predict_k
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.wal.log import read_entries
 from requorum.facts.host import HostFacts
 from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError
 from requorum.remote.transfer import PROBE
 from tests.unit.builders import conf, facts
-from tests.unit.etcd.wal_writer import FIRST, Writer, snap_file
+from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries, snap_file
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, segments, unpack
 from tests.unit.local_shell import LocalShell
 

@@ -14,7 +14,6 @@ import pytest
 
 from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError
 from requorum.etcd.storage import raft_snapshot
-from requorum.etcd.storage.wal.log import read_entries
 from requorum.facts import leader_loss
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
 from requorum.platforms.flannel.platform import FlannelPlatform
@@ -22,7 +21,7 @@ from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote import Output
 from tests.unit.builders import name
 from tests.unit.etcd.units import CONF, VENDOR, unit
-from tests.unit.etcd.wal_writer import Writer
+from tests.unit.etcd.wal_writer import Writer, read_entries
 from tests.unit.facts.fake_systemd_host import printed_files
 from tests.unit.facts.samples import RECORDED, Sample
 from tests.unit.local_shell import LocalShell, Said
