@@ -39,7 +39,7 @@ API_COMMAND = (
     + NOT_ACCEPTING
     + r"""
 find_runtime
-if [ $kind = service ]; then
+if unit_reports_readiness; then
   # systemd reports etcd as active only once it has had a leader. Before that, every query would time out.
   # systemd knows nothing about an etcd that was started outside its unit.
   state=$(systemctl show "$unit" -p ActiveState)

@@ -20,7 +20,7 @@ PREFIX = "kubeadm "
 COMMAND = (
     FIND
     + rf"""find_runtime
-if [[ $profile == kubeadm && $etcd_peer_trusted_ca_file == /*/* ]]; then
+if implies_control_plane && [[ $etcd_peer_trusted_ca_file == /*/* ]]; then
   pki=${{etcd_peer_trusted_ca_file%/*}} clients=("${{etcd_peer_trusted_ca_file%/*}}/{HEALTHCHECK}")
   echo "{PREFIX}directory $pki"
   type -P openssl > /dev/null || echo "{PREFIX}no-openssl"

@@ -11,17 +11,7 @@ LINES = 50_000
 """How many of the newest lines are searched. A member without a leader logs several lines per second."""
 
 _LEADER_EVENT = "raft.node: [0-9a-f]+ (lost|elected|changed) leader"
-COMMAND = f"""{LOG}
-find_runtime
-if [ $profile = kubeadm ]; then
-  pod_log {LINES} | grep -E '{_LEADER_EVENT}' | tail -n 1
-elif [ $kind = static-pod ]; then
-  timeout 5 master-logs etcd etcd --tail {LINES} --timestamps 2>&1 | grep -E '{_LEADER_EVENT}' | tail -n 1
-else
-  timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n {LINES} 2>/dev/null | grep -m 1 -E '{_LEADER_EVENT}'
-fi
-true
-"""
+COMMAND = f"{LOG}last_logged {LINES} '{_LEADER_EVENT}'\ntrue\n"
 
 _LINE = re.compile(r"([^\s.]+)(?:\.\d+)?(\S*) .*raft.node: [0-9a-f]+ (lost|elected|changed) leader")
 

@@ -60,9 +60,9 @@ _VERSIONS = (
     + r"""
 etcd= client= from= etcdctl=$(tool etcdctl)
 binary=$(etcd_binary "$shown") && etcd=$(etcd_version "$binary")
-if [ -n "$etcd" ] || [ $profile != kubeadm ] || ! with_image "$etcd_image" print_versions; then
+if [ -n "$etcd" ] || ! has_inspectable_image || ! with_image "$etcd_image" print_versions; then
 # A reinstalled host has not pulled the image yet. kubeadm's tags are etcd's version and a build number.
-[[ -n $etcd || $profile != kubeadm || ! ${etcd_image%@*} =~ :v?(3\.[0-9]+\.[0-9]+)(-[0-9]+)?$ ]] || {
+! has_inspectable_image || [[ -n $etcd || ! ${etcd_image%@*} =~ :v?(3\.[0-9]+\.[0-9]+)(-[0-9]+)?$ ]] || {
   etcd=${BASH_REMATCH[1]} etcdctl=; }
 if [ -z "$etcd" ] && of_image "$shown"; then  # no container is running, so read the version from the log
   etcd=$(etcd_log 20000 | sed -nE 's/.*("etcd-version":"|etcd Version: )([0-9][0-9A-Za-z.+~-]*).*/\2/p' | tail -n 1)
@@ -225,7 +225,7 @@ echo "led_away=$led_away"
 echo "near_by=$near_by"
 [ -s "$data/member/snap/db" ] && echo database=yes || echo database=
 unwritable= of_pods=
-[ $kind = static-pod ] && of_pods=${pod_dir%/*}
+is_run_by_kubelet && of_pods=${pod_dir%/*}
 mapfile -t config_files <<< "$etcd_config_files"
 config_places=()
 for file in "${config_files[@]}"; do  # a packaged unit is overridden by a drop-in, so /usr may be read-only

@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from posixpath import normpath
 from string import Template
 
-from requorum.etcd.config.docker import VOLUME_ROOTS
+from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.runtime import docker_options
 
 Volumes = tuple[tuple[str, str], ...]
 """Pairs of a host directory and the path at which etcd sees it."""
@@ -16,36 +15,14 @@ Volumes = tuple[tuple[str, str], ...]
 
 def of_unit(bind_paths: str) -> Volumes:
     """Return the volumes in BindPaths=, as `systemctl show` prints it."""
-    return tuple(_pair(one.removeprefix("-")) for one in bind_paths.split())
+    binds = (one.removeprefix("-").partition(":") for one in bind_paths.split())
+    return tuple((source, rest.partition(":")[0]) for source, _, rest in binds)
 
 
 def of_container(exec_start: str) -> Volumes:
     """Return the volumes in a `docker run` or `podman run` line."""
-    volume_root = VOLUME_ROOTS["podman" if "podman" in exec_start else "docker"]
     # Any quotes belong to a shell in ExecStart; systemd does not print its own.
-    unquoted = exec_start.replace('"', "").replace("'", "")
-    found = [
-        _mount_option(value) if option == "--mount" else _pair(value)
-        for option, value in docker_options(unquoted)[0]
-        if option in ("-v", "--volume", "--mount")
-    ]
-    return tuple(
-        (source if source[0] in "/$" else f"{volume_root}/{source}/_data", target)
-        for source, target in found
-        if source and target
-    )
-
-
-def _pair(text: str) -> tuple[str, str]:
-    source, _, rest = text.partition(":")
-    return source, rest.partition(":")[0]
-
-
-def _mount_option(value: str) -> tuple[str, str]:
-    """Parse a value such as `type=bind,source=/a,target=/b`, accepting each key's aliases."""
-    fields = dict(part.partition("=")[::2] for part in value.split(","))
-    source, target = ("source", "src"), ("target", "destination", "dst")
-    return "".join(fields.get(key, "") for key in source), "".join(fields.get(key, "") for key in target)
+    return parse_run(exec_start.replace('"', "").replace("'", "")).volumes
 
 
 def remapped_directories(conf: EtcdConfig, volumes: Volumes) -> Iterator[tuple[str, str]]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from requorum.etcd.config.docker import SHORT_SWITCHES, SWITCHES
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 from requorum.etcd.config.manifest import UNFORCE_SED
 from requorum.facts.config_files import location
@@ -68,10 +67,15 @@ find_runtime() {{  # sets kind, unit, profile and the pod_* paths, without start
     [ ! -f $folder/systemd/system/{CONTAINER} ] || {{ kind=container unit={CONTAINER}; }}
   done
 }}
+unit_reports_readiness() {{ [ $kind = service ]; }}
+is_run_by_kubelet() {{ [ $kind = static-pod ]; }}
+implies_control_plane() {{ [ $profile = kubeadm ]; }}
+has_inspectable_image() {{ [ $profile = kubeadm ]; }}  # its files or its tag tell the version, without a container
 """
 """Shell: `find_runtime` sets `kind` and `unit`. For a static pod, the unit is the node service.
 
 It also sets `profile`, `pod_dir`, `pod_manifest`, `pod_parked` and `pod_aside` from the pod's `PodProfile`.
+Other scripts then call the predicates, and do not test `kind` or `profile`.
 """
 
 PROXIES = "gateway|grpc-proxy"
@@ -206,6 +210,11 @@ timed_log() {{  # prints the last $1 lines, each after its time
     *) timeout -k 1 5 journalctl -u "$unit" -n "$1" --no-pager --all -o short-iso;;
   esac
 }}
+last_logged() {{  # prints the newest of the last $1 lines that matches $2, after its time
+  find_runtime
+  [ $kind != static-pod ] || {{ timed_log "$1" | grep -E "$2" | tail -n 1; return; }}
+  timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n "$1" 2>/dev/null | grep -m 1 -E "$2"
+}}
 etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
   find_runtime
   case $kind-$profile in
@@ -216,7 +225,7 @@ etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or r
 }}
 """
 )
-"""Shell: `etcd_log LINES` prints the end of etcd's service log, and `timed_log LINES` adds each line's time."""
+"""Shell: `etcd_log LINES` prints the end of etcd's service log. `timed_log` and `last_logged` add the times."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,37 +297,6 @@ class RuntimeFacts:
     def runs_at_boot(self) -> bool:
         """Whether a static pod's manifest is in the manifest directory. Always true for other runtimes."""
         return self.manifest in ("", self.profile.manifest)
-
-    def arguments(self, exec_start: str) -> str:
-        """Return the part of ExecStart that reaches etcd. Options before the image are Docker's."""
-        return docker_run(exec_start)[2] if self.image and self.kind != "static-pod" else exec_start
-
-
-def docker_run(exec_start: str) -> tuple[str, str, str]:
-    """Return the container name, the image and the container's arguments of a `docker run` line; else empty strings."""
-    options, rest = docker_options(exec_start)
-    return dict(options).get("--name", ""), " ".join(rest[:1]), " ".join(rest[1:])
-
-
-def docker_options(exec_start: str) -> tuple[list[tuple[str, str]], list[str]]:
-    """Return the options of a `docker run` line with their values, and the words from the image onwards."""
-    words, options = exec_start.split(), list[tuple[str, str]]()
-    rest = next((words[i + 2 :] for i, word in enumerate(words[:-1]) if _is_run_command(word, words[i + 1])), [])
-    while rest and rest[0].startswith("-"):
-        option, equals, value = rest.pop(0).partition("=")
-        takes_value = option not in SWITCHES
-        if not option.startswith("--"):  # short options: the first that takes a value consumes the rest
-            letters = f"{option}{equals}{value}"[1:].lstrip(SHORT_SWITCHES)
-            option, value = f"-{letters[:1]}", letters[1:].removeprefix("=")
-            takes_value, equals = bool(letters), value
-        if takes_value and not equals:
-            value = rest.pop(0) if rest else ""
-        options.append((option, value))
-    return options, rest
-
-
-def _is_run_command(word: str, following: str) -> bool:
-    return word.rpartition("/")[2] in ("docker", "podman") and following == "run"
 
 
 FORCE_SHELL = f"""

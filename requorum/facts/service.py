@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
 from requorum.facts import pod as pod_facts
@@ -24,7 +25,6 @@ from requorum.facts.runtime import (
     PODS,
     SERVICE,
     RuntimeFacts,
-    docker_run,
 )
 from requorum.parsing.secrets import redact_arguments
 from requorum.parsing.urls import HIDDEN
@@ -242,7 +242,8 @@ class Unit:
     @property
     def overriding_flags(self) -> tuple[str, ...]:
         """The flags in ExecStart that override a variable of etcd.conf instead of expanding one."""
-        flags = _FLAG.findall(self.runtime.arguments(self.exec_start))
+        is_run_line = self.runtime.image and not self.pod  # the options before the image are Docker's
+        flags = _FLAG.findall(parse_run(self.exec_start).arguments if is_run_line else self.exec_start)
         return tuple(
             redact_arguments([f"--{name}", *value.split()])
             for name, value in flags
@@ -307,7 +308,8 @@ def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]
 
 def _runtime(output: str) -> RuntimeFacts:
     kind, _, unit = (_values_of(output, "Runtime") or (f"service {SERVICE}",))[0].partition(" ")
-    container, image, _ = docker_run(_argv((_values_of(output, "ExecStart") or ("",))[0]))
+    run = parse_run(_argv((_values_of(output, "ExecStart") or ("",))[0]))
+    container, image = run.last("--name"), run.image
     if discovered := _values_of(output, "Image"):  # also through variables and wrapper scripts
         container, image = "".join(_values_of(output, "Container")), discovered[0]
     return RuntimeFacts(

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 
 from requorum.changes import Change, ReloadUnits, RemoveFile, SetForce, StartEtcd, WriteFile
 from requorum.etcd.config import env_file
+from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import docker_options
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem
@@ -86,9 +86,9 @@ class Container(UnitRuntime):
 
     def container_user(self, facts: HostFacts) -> tuple[str, set[str]]:
         """Read Docker's options. The unit's own user runs the Docker client, not etcd."""
-        options = [(name, value.strip("\"'")) for name, value in docker_options(facts.unit.exec_start)[0]]
-        user, _, group = (dict(options).get("--user") or dict(options).get("-u", "")).partition(":")
-        return numeric_user(user, group, *(value for name, value in options if name == "--group-add"))
+        run = parse_run(facts.unit.exec_start)
+        user, _, group = run.last("--user").strip("\"'").partition(":")
+        return numeric_user(user, group, *(value.strip("\"'") for value in run.options.get("--group-add", ())))
 
     def force_files(self, facts: HostFacts) -> list[str]:
         guard = [path for path in facts.unit.drop_ins if path == facts.unit.runtime.guard]
@@ -124,8 +124,8 @@ def _restarted_container(facts: HostFacts) -> str:
     """Return the name of etcd's container if it has a restart policy; otherwise an empty string."""
     source = facts.conf.source
     if not isinstance(source, UnitSource) or facts.conf.launch is None:  # OpenShift's unit
-        options = dict(docker_options(facts.unit.exec_start)[0])
-        return facts.unit.runtime.container if options.get("--restart", "no") != "no" else ""
+        policy = parse_run(facts.unit.exec_start).last("--restart")
+        return facts.unit.runtime.container if policy not in ("", "no") else ""
     container = source.resolve(facts.conf.texts).command.container
     return container.name if container is not None and container.restarts else ""
 

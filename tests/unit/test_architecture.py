@@ -70,6 +70,69 @@ def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> No
     assert [path for path in files("requorum/diagnosis") if specific.search(path.read_text(encoding="utf-8"))] == []
 
 
+DETECTION = {f"requorum/facts/{name}.py" for name in ("runtime", "service", "pod", "discovery", "deployment")}
+RUNTIME_IDENTITY = re.compile(
+    r"(runtime\.kind|\.uses_image|\.profile|unit\.pod|\bis_kubeadm\w*)$"
+    r"|^(isinstance|type)\(.*(advisor|runtime|\b(UnitSource|ManifestSource|EnvFile)\b)"
+)
+IMPLEMENTATIONS = re.compile(r"requorum\.runtimes\.(?!(base|registry|image_tools|static_pod(\.probe)?)$)")
+
+
+def runtime_questions(source: str) -> list[str]:
+    """Return the expressions and imports with which code could find out which runtime a host has."""
+    found = []
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Compare):
+            asks = re.search(
+                r"advisor\.name|= '(service|container)'|'static-pod'|\b(KUBEADM|OPENSHIFT)$", ast.unparse(node)
+            )
+        elif isinstance(node, ast.ImportFrom):
+            asks = IMPLEMENTATIONS.match(node.module or "")
+        else:
+            is_type_test = isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("isinstance", "type")
+            is_relevant = is_type_test or isinstance(node, ast.Attribute | ast.Name)
+            asks = is_relevant and RUNTIME_IDENTITY.search(ast.unparse(node))
+        if asks:
+            found.append(ast.unparse(node))
+    return found
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "facts.unit.runtime.kind",
+        "kind == 'static-pod'",
+        "runtime.uses_image",
+        "runtime.profile.manifest",
+        "facts.unit.pod is None",
+        "map(is_kubeadm, hosts)",
+        "facts.advisor.name in names",
+        "isinstance(facts.advisor, Pod)",
+        "isinstance(source, ManifestSource)",
+        "from requorum.runtimes.container import Container",
+    ],
+)
+def test_a_question_about_the_runtime_is_recognized(source: str) -> None:
+    assert runtime_questions(source)
+
+
+def test_only_detection_and_the_runtimes_ask_which_runtime_a_host_has() -> None:
+    """Other code asks `facts.advisor` how the runtime behaves, so that a new runtime needs no change there."""
+    found = {
+        (name, question)
+        for path in files("requorum", "runbook", "checks")
+        if (name := str(path.relative_to(PROJECT))) not in DETECTION and not name.startswith("requorum/runtimes/")
+        for question in runtime_questions(path.read_text(encoding="utf-8"))
+    }
+    assert sorted(found) == []
+
+
+def test_only_detection_and_the_runtimes_branch_on_the_runtime_in_the_shell() -> None:
+    branch = re.compile(r"\$profile\b|\$kind [!=]+ (service|container|static-pod)")
+    found = {str(path.relative_to(PROJECT)) for path in files("requorum") if branch.search(path.read_text("utf-8"))}
+    assert {name for name in found - DETECTION if not name.startswith("requorum/runtimes/")} == set()
+
+
 def test_every_imported_distribution_is_declared() -> None:
     def normalized(name: str) -> str:
         return name.lower().replace("_", "-")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Mapping
+from dataclasses import dataclass
 
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
@@ -10,17 +12,31 @@ from requorum.etcd.config.env_file import unquoted
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.parsing.env_file import Dialect
 
-SHORT_SWITCHES = "ditqP"
-SWITCHES = (
+_SHORT_SWITCHES = "ditqP"
+_SWITCHES = (
     "--detach", "--disable-content-trust", "--env-host", "--http-proxy", "--init", "--interactive", "--no-healthcheck",
     "--no-hostname", "--no-hosts", "--oom-kill-disable", "--passwd", "--privileged", "--publish-all", "--quiet", "--read-only",
     "--read-only-tmpfs", "--replace", "--rm", "--rmi", "--rootfs", "--sig-proxy", "--tls-verify", "--tty", "--unsetenv-all",
     "--use-api-socket",
 )  # fmt: skip
 """The options of Docker and Podman that take a value only after an equals sign."""
-VOLUME_ROOTS = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
+_VOLUME_ROOTS = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
 """Where each container engine stores named volumes by default."""
-_LONG_FORMS = {"-e": "--env", "-v": "--volume", "-w": "--workdir"}
+_LONG_FORMS = {"-e": "--env", "-u": "--user", "-v": "--volume", "-w": "--workdir"}
+
+
+@dataclass(frozen=True, slots=True)
+class RunLine:
+    """The parts of a `run` command whose variables are not expanded."""
+
+    options: Mapping[str, list[str]]
+    image: str
+    arguments: str
+    volumes: tuple[tuple[str, str], ...]
+
+    def last(self, option: str) -> str:
+        """Return the value that counts for an option, given in its long form; empty if it is not set."""
+        return self.options.get(option, [""])[-1]
 
 
 def command_in_container(command: Command, files: Files) -> Command | None:
@@ -50,12 +66,26 @@ def command_in_container(command: Command, files: Files) -> Command | None:
             environment[key] = Value(command.environment[key].text, slot)
     last = {name: plain(values[-1]) for name, values in options.items()}
     restarts = last.get("--restart", "no") != "no"
-    volumes = _volumes(options, VOLUME_ROOTS[command.program])
+    volumes = _volumes(options, _VOLUME_ROOTS[command.program])
     container = Container(plain(rest[0]), last.get("--name", ""), volumes, tuple(env_files), restarts, place)
     inner = (*options.get("--entrypoint", [])[-1:], *rest[1:])
     if not inner or plain(inner[0]).startswith("-"):
         inner = (given(""), *inner)
     return Command(inner, environment, last.get("--workdir", UNKNOWN), container)
+
+
+def parse_run(exec_start: str) -> RunLine:
+    """Return the `run` command in an ExecStart as `systemctl show` prints it. Every part is empty if there is none."""
+    words = exec_start.split()
+    engines = (at for at, word in enumerate(words) if posixpath.basename(word) in _VOLUME_ROOTS)
+    start = next((at + 2 for at in engines if words[at + 1 : at + 2] == ["run"]), len(words))
+    options, rest = _split_options([given(word) for word in words[start:]])
+    return RunLine(
+        options={name: [plain(value) for value in values] for name, values in options.items()},
+        image="".join(map(plain, rest[:1])),
+        arguments=" ".join(map(plain, rest[1:])),
+        volumes=_volumes(options, _VOLUME_ROOTS["podman" if "podman" in exec_start else "docker"]),
+    )
 
 
 def _intended(value: Value) -> Value:
@@ -75,9 +105,9 @@ def _split_options(words: list[Traced]) -> tuple[dict[str, list[Traced]], list[T
     while words and (text := plain(words[0])).startswith("-"):
         word, words = words[0], words[1:]
         name, equals, _ = text.partition("=")
-        takes_value, start = name not in SWITCHES, len(name) + 1 if equals else 0
+        takes_value, start = name not in _SWITCHES, len(name) + 1 if equals else 0
         if not text.startswith("--"):  # short options: the first that takes a value consumes the rest
-            letters = text[1:].lstrip(SHORT_SWITCHES)
+            letters = text[1:].lstrip(_SHORT_SWITCHES)
             name, takes_value = f"-{letters[:1]}", bool(letters)
             start = len(text) - len(letters[1:].removeprefix("=")) if letters[1:] else 0
         value = traced.after(word, start) if start else ()
@@ -95,7 +125,7 @@ def _volumes(options: dict[str, list[Traced]], root: str) -> tuple[tuple[str, st
         pairs.append([fields.get("source") or fields.get("src", ""), target])
     return tuple(
         (
-            posixpath.normpath(source) if source.startswith(("/", UNKNOWN)) else f"{root}/{source}/_data",
+            posixpath.normpath(source) if source.startswith(("/", "$", UNKNOWN)) else f"{root}/{source}/_data",
             posixpath.normpath(target),
         )
         for source, target in (pair for pair in pairs if len(pair) == 2 and all(pair))

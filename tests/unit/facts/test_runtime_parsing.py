@@ -11,11 +11,12 @@ import yaml
 from lab import pods
 from lab.spec import Host
 from requorum.etcd.config import env_file
+from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.facts import leader_loss, manifest, service
 from requorum.facts import pod as pod_facts
 from requorum.facts.manifest import ManifestError
-from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts, docker_run
+from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import facts, parse_conf
 
@@ -81,7 +82,8 @@ def test_flag_after_the_image_belongs_to_etcd() -> None:
     ],
 )
 def test_docker_run(line: str, expected: tuple[str, str, str]) -> None:
-    assert docker_run(line) == expected
+    run = parse_run(line)
+    assert (run.last("--name"), run.image, run.arguments) == expected
 
 
 @pytest.mark.parametrize("other", ["etcd.service", "etcd_container.service"])
