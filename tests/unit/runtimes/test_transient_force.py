@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError, SetForce, StartEtcd
-from requorum.changes.copies import AssembleFile
+from requorum.changes.files import AssembleFile
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.unit_force import last_drop_in
 from requorum.facts.host import HostFacts
