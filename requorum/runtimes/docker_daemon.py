@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
-from requorum.facts.host import HostFacts
 
 IS_DORMANT = "{ systemctl is-active -q docker.socket && ! systemctl is-active -q docker.service; } 2> /dev/null"
 """Shell condition: Docker is stopped, but any `docker` command would start it, and with it every unit that it wants."""
@@ -49,6 +48,3 @@ timeout -k 1 10 docker update --restart=no {name} && timeout -k 1 20 docker stop
     def seconds(self) -> float:
         """The sum of the script's timeouts."""
         return 50
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

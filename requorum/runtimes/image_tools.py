@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
-from requorum.facts.host import HostFacts
 from requorum.facts.image_files import IMAGE_FILES
 from requorum.facts.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
 from requorum.runtimes.docker_daemon import IS_DORMANT, START_ALONE
@@ -111,9 +110,6 @@ echo {quote(self.image)} > {TOOLS_IMAGE}.part && sync {TOOLS_IMAGE}.part && mv -
         """Long enough to pull the image, which a reprovisioned host does not have."""
         return 330
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
 
 @dataclass(frozen=True)
 class RemoveTools(Change):
@@ -127,6 +123,3 @@ class RemoveTools(Change):
 
     def act(self) -> str:
         return f'rm -rf --one-file-system {TOOLS} && {{ rmdir "$(dirname {TOOLS})" 2>/dev/null; return 0; }}'
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

@@ -184,9 +184,6 @@ class ReleaseLeases(ClientChange):
     -d '{{"metadata":{{"resourceVersion":"'$version'"}},"spec":{{"holderIdentity":""}}}}' >&2 || ! is_abandoned $name || return 1
 done"""
 
-    def after(self, facts: Facts) -> Facts:
-        return facts
-
 
 _ABANDONED = rf"""
 is_abandoned() {{  # sets `version` to the resourceVersion of component $1's lease

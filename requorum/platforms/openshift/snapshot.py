@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from requorum.changes.backup import SaveSnapshot
 from requorum.changes.base import Change, quote
-from requorum.facts.host import HostFacts
 from requorum.platforms.openshift.paths import KUBECONFIG
 from requorum.progress import seconds_for
 
@@ -88,6 +87,3 @@ class RemoveSnapshotByOc(Change):
 
     def act(self) -> str:
         return f"rm -f {self._file} {self._file}.part"
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts

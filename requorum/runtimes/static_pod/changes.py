@@ -240,6 +240,3 @@ done"""
     @property
     def seconds(self) -> float:
         return EXIT_SECONDS
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
