@@ -27,7 +27,7 @@ from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.replayed import ExpectedState
-from requorum.etcd.storage.wal.hard_state import state_record
+from requorum.etcd.storage.wal.segment import state_record
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.machine import ASIDE_PREFIX

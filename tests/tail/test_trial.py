@@ -12,7 +12,7 @@ from requorum.changes import ChangeFailedError, VerifyOnCopy, sandbox_queries
 from requorum.engine.survey import member_data as fetch
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
-from requorum.etcd.storage.wal.hard_state import state_record
+from requorum.etcd.storage.wal.segment import state_record
 from requorum.operations.backup import BackupPaths
 from requorum.operations.etcd import commit_wal
 from tests.tail.tail_cluster import Cluster, Etcd, b64, until

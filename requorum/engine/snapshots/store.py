@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
+from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.kubernetes import KUBERNETES_PREFIXES
 from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown

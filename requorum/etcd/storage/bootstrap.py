@@ -7,12 +7,14 @@ Both have the same member and cluster IDs, so only their WAL entries differ. Sou
 from __future__ import annotations
 
 import re
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterator, MutableMapping
 from dataclasses import dataclass, field
 from zlib import crc32
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import as_varint, parse
-from requorum.etcd.storage.wal.samples import Samples
 
 HOUSEKEEPING = frozenset({1, 10, 100, 1300, 1301, 1302})
 """The fields of InternalRaftRequest that write no key: ID, header, cluster and member attributes, and alarms.
@@ -35,6 +37,48 @@ _WRITE_TAGS = (b"\x22", b"\x32")
 
 EVERY = 32
 """One entry in this many is sampled. So are the first this many, because a new cluster has few entries."""
+
+
+class Samples(MutableMapping[int, tuple[int, int]]):
+    """A mapping from index to term and checksum, sorted by index. Each item takes twenty bytes.
+
+    A gigabyte of WAL can have twenty million entries, so a dictionary would be too large.
+    """
+
+    def __init__(self) -> None:
+        self._indexes, self._terms, self._checksums = array("Q"), array("Q"), array("I")
+
+    def __setitem__(self, index: int, sample: tuple[int, int]) -> None:
+        position = bisect_left(self._indexes, index) if self._indexes and index <= self._indexes[-1] else len(self)
+        if position == len(self) or self._indexes[position] != index:
+            for column in (self._indexes, self._terms, self._checksums):
+                column.insert(position, 0)
+        self._indexes[position], (self._terms[position], self._checksums[position]) = index, sample
+
+    def __getitem__(self, index: int) -> tuple[int, int]:
+        position = self._position(index)
+        return self._terms[position], self._checksums[position]
+
+    def __delitem__(self, index: int) -> None:
+        position = self._position(index)
+        for column in (self._indexes, self._terms, self._checksums):
+            del column[position]
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(self._indexes)
+
+    def __len__(self) -> int:
+        return len(self._indexes)
+
+    def __repr__(self) -> str:
+        return f"Samples({len(self)} entries)"
+
+    def _position(self, index: int) -> int:
+        """Return the position of an index in the arrays. Raises KeyError if it is absent."""
+        position = bisect_left(self._indexes, index)
+        if position == len(self) or self._indexes[position] != index:
+            raise KeyError(index)
+        return position
 
 
 @dataclass(slots=True)

@@ -1,4 +1,4 @@
-"""Distinguish what an empty Kubernetes control plane writes by itself from what a user may have written.
+"""Recognize Kubernetes in a WAL, and tell what an empty control plane writes by itself from what a user may have written.
 
 Invariant: a write counts as a user's unless it is known to be the control plane's own.
 
@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.requests import V2, Auth, Operation, Put, Request, Txn, read_request
+from requorum.etcd.storage.wal.decode import Content, Padded, release
 
 SHOWN = 3
 """The number of users' keys after which the search ends."""
@@ -39,6 +40,14 @@ _OWN_KEY = re.compile(
     rb"|/registry/csinodes/[^/]+"
 )
 """The control plane's objects that have no managed fields, or that are commonly encrypted at rest."""
+
+KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/", b"compact_rev_key")
+"""The default prefixes of Kubernetes and OpenShift, and a key that every API server writes whatever its prefix is."""
+
+_KEY_TAG = 0x0A
+"""The protobuf tag of a request's key. A length of one or two bytes follows it."""
+_TAIL_BYTES = 8 << 20
+"""How much of a segment's end is searched. An API server writes every few seconds, and a key has at most 1.5 MB."""
 
 
 @dataclass(slots=True)
@@ -90,3 +99,15 @@ def _managers(value: bytes) -> list[str]:
         return [str(entry["manager"]) for entry in json.loads(value)["metadata"]["managedFields"]]
     except (DataError, ValueError, LookupError, TypeError, RecursionError):
         return []
+
+
+def has_kubernetes_write(segment: Content) -> bool:
+    """Return whether one of the last requests in a segment has a key that Kubernetes uses."""
+    end = segment.zeros_from if isinstance(segment, Padded) else len(segment)
+    for prefix in KUBERNETES_PREFIXES:
+        at = max(2, end - _TAIL_BYTES)
+        while (at := segment.find(prefix, at + 1, end)) > 0:
+            if segment[at - 2] == _KEY_TAG or (segment[at - 3] == _KEY_TAG and segment[at - 2] >= 0x80):
+                return True
+    release(segment)
+    return False

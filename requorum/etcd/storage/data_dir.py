@@ -8,9 +8,8 @@ from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
-from requorum.etcd.storage.control_plane import UserWrites
+from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
-from requorum.etcd.storage.kubernetes import has_kubernetes_write
 from requorum.etcd.storage.membership import bootstrap_entries, membership, rejected
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail, read_tail

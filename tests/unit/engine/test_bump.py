@@ -19,7 +19,7 @@ from requorum.engine.bump import add_forced_bump
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import MARGIN, Reason
-from requorum.etcd.storage.kubernetes import has_kubernetes_write
+from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of, parse

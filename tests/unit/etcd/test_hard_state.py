@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.etcd.storage.wal.hard_state import state_record
+from requorum.etcd.storage.wal.segment import state_record
 from tests.unit.etcd.wal_writer import read_log
 from tests.unit.facts.samples import VERSIONS, Sample
 

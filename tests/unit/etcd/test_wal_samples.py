@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from requorum.etcd.storage.wal.samples import Samples
+from requorum.etcd.storage.bootstrap import Samples
 
 
 @pytest.mark.parametrize("seed", range(5))

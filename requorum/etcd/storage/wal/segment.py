@@ -1,6 +1,8 @@
 """Read one WAL segment: a sequence of records, each after an 8-byte frame (length and padding), followed by zeros.
 
 Source: etcd's wal/decoder.go, wal/repair.go and record.proto.
+
+`state_record` follows etcd's wal/encoder.go and raftpb's HardState.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from typing import NamedTuple, TypeAlias
 import google_crc32c
 
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.protobuf import as_varint
 from requorum.etcd.storage.wal.decode import Content, Padded, read_record, release
 
 ENTRY, STATE, CRC = 2, 3, 4
@@ -214,3 +217,14 @@ def _has_later_writes(content: Content, at: int) -> bool:
             synced = next((n for n, pair in enumerate(pairwise(kinds)) if pair == (ENTRY, STATE)), len(kinds))
             return ENTRY in kinds[synced + 1 :]
     return False
+
+
+def state_record(term: int, vote: int, commit: int, crc: int) -> bytes:
+    """Return a hard state record, with frame and padding, to append to a WAL whose running checksum is `crc`."""
+    data = b"\x08" + as_varint(term) + b"\x10" + as_varint(vote) + b"\x18" + as_varint(commit)
+    message = (
+        b"\x08" + as_varint(STATE) + b"\x10" + as_varint(crc32c(data, crc)) + b"\x1a" + as_varint(len(data)) + data
+    )
+    padding = -len(message) % 8
+    frame = len(message) | (0x80 | padding) << 56 if padding else len(message)
+    return struct.pack("<Q", frame) + message + bytes(padding)
