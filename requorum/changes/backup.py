@@ -266,10 +266,8 @@ for scratch in {" ".join(map(quote, self.paths))}; do
   esac || return 1
 done"""
 
-    @property
-    def seconds(self) -> float:
-        """Allow for several gigabytes on a slow disk."""
-        return 300
+    seconds = 300
+    """Allow for several gigabytes on a slow disk."""
 
     def after(self, facts: HostFacts) -> HostFacts:
         remaining = tuple(path for path in facts.machine.partial_copies if path not in self.paths)

@@ -52,10 +52,8 @@ class FetchTree(Change):
     size: int = field(default=0, kw_only=True, compare=False, repr=False)
     """The expected number of bytes, or 0 for a small directory."""
 
-    @property
-    def seconds(self) -> float:
-        """The longest time without progress."""
-        return STALL_SECONDS
+    seconds = STALL_SECONDS
+    """The longest time without progress."""
 
     def describe(self) -> str:
         return f"fetch {quote(self.source)} to {quote(self.to)}"

@@ -140,10 +140,8 @@ class InstallRestored(Change):
     wal_dir: str = ""
     """The WAL directory, unless it is `member/wal`. It may be missing, or on another file system."""
 
-    @property
-    def seconds(self) -> float:
-        """Allow for copying a WAL segment to a slow disk."""
-        return 120
+    seconds = 120
+    """Allow for copying a WAL segment to a slow disk."""
 
     def describe(self) -> str:
         data_dir = self.staging.rpartition("/")[0]
@@ -211,22 +209,35 @@ if [ -d "$installed" ]; then mv -T "$installed" "$started"; else mkdir "$started
 
 
 @dataclass(frozen=True)
-class DiscardRestored(Change):
-    """Undo `StageRestore` and `InstallRestored` by deleting what they made. Fails if etcd has run on it."""
+class RemoveStaging(Change):
+    """Remove the staging directory of a finished restore."""
 
     staging: str
-    wal_dir: str = ""
-
-    @property
-    def seconds(self) -> float:
-        """Allow for deleting a large database."""
-        return 120
 
     def describe(self) -> str:
-        return f"rm -r {quote(self.staging)}.*    (and the restored data, if it is in place and unused)"
+        return f"rm -r {quote(self.staging)}.*"
 
     def test(self) -> str:
         return " && ".join(f"[ ! -e {_path(self.staging, stage)} ]" for stage in Stage)
+
+    def act(self) -> str:
+        return f"rm -rf {' '.join(_path(self.staging, stage) for stage in Stage)}"
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return at_stage(facts, self.staging, None)
+
+
+@dataclass(frozen=True)
+class DiscardRestored(RemoveStaging):
+    """Undo `StageRestore` and `InstallRestored` by deleting what they made. Fails if etcd has run on it."""
+
+    wal_dir: str = ""
+
+    seconds = 120
+    """Allow for deleting a large database."""
+
+    def describe(self) -> str:
+        return f"rm -r {quote(self.staging)}.*    (and the restored data, if it is in place and unused)"
 
     def act(self) -> str:
         return f"""{IS_RUNNING}{MOVE_FUNCTIONS}{_DATABASE_STATE}
@@ -251,28 +262,6 @@ elif [ -d "$staged" ]; then
   mv -T "$staged" "$part" || return 1
 fi
 sync "$data" && rm -rf "$part\""""
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return at_stage(facts, self.staging, None)
-
-
-@dataclass(frozen=True)
-class RemoveStaging(Change):
-    """Remove the staging directory of a finished restore."""
-
-    staging: str
-
-    def describe(self) -> str:
-        return f"rm -r {quote(self.staging)}.*"
-
-    def test(self) -> str:
-        return " && ".join(f"[ ! -e {_path(self.staging, stage)} ]" for stage in Stage)
-
-    def act(self) -> str:
-        return f"rm -rf {' '.join(_path(self.staging, stage) for stage in Stage)}"
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return at_stage(facts, self.staging, None)
 
 
 @dataclass(frozen=True)

@@ -80,10 +80,8 @@ done
 rm -f {aside}/{COMMITTED} {aside}/*.part "$new"
 rmdir {aside} && {{ rmdir "$(dirname {aside})" 2>/dev/null; return 0; }}"""
 
-    @property
-    def seconds(self) -> float:
-        """Allow for a segment of several hundred megabytes on a slow disk."""
-        return 120
+    seconds = 120
+    """Allow for a segment of several hundred megabytes on a slow disk."""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, machine=replace(facts.machine, saved_segment=""))

@@ -119,10 +119,8 @@ fi
 stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside} &&
   mv -fT "$new" {path} && sync {quote(self.wal_dir)}"""
 
-    @property
-    def seconds(self) -> float:
-        """Allow for a segment of several hundred megabytes on a slow disk."""
-        return 120
+    seconds = 120
+    """Allow for a segment of several hundred megabytes on a slow disk."""
 
 
 @dataclass(frozen=True)
