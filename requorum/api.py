@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from requorum import operations
+from requorum import operations, procedures
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
@@ -233,6 +233,7 @@ __all__ = [
     "postcondition",
     "precondition",
     "probe_needs_all_members",
+    "procedures",
     "reachability",
     "read_revision",
     "record_backup",
@@ -276,7 +277,7 @@ def check_restored_host(
     cluster: Cluster, facts: HostFacts, certificate_problems: list[Problem], *, made: Collection[str] = ()
 ) -> list[Problem]:
     """Return why a host cannot start from the run's snapshot. The last two arguments are those of `check_joinable`."""
-    snapshot = cluster.run.snapshot
+    snapshot = cluster.diagnosis.snapshot
     members = [one for one in cluster.reached if one.name in cluster.diagnosis.members]
     if snapshot is None:
         raise MissingFactError("control node", "a snapshot to restore", "none")

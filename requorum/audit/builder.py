@@ -48,6 +48,7 @@ from requorum.audit.records import (
     PlannedStep,
     PlanRecorded,
     Record,
+    RepairFound,
     Run,
     RunOutline,
     SectionBegan,
@@ -271,6 +272,7 @@ class _Builder:
     ended: Ended | None = None
     earlier: list[RunOutline] = field(default_factory=list)
     snapshot: SnapshotGiven | None = None
+    repairs: tuple[RepairFound, ...] = ()
 
     def _step(self, name: str) -> _Step:
         return self.steps.setdefault(name, _Step()) if name else self.survey
@@ -287,6 +289,8 @@ class _Builder:
                 if self.run and record.recovery:
                     self.run = replace(self.run, recovery=record.recovery)
                 self.verdicts.append(VerdictReport(entry.at, record))
+            case RepairFound():
+                self.repairs += (record,)
             case SnapshotGiven():
                 self.snapshot = record
             case Confirmed():
@@ -348,5 +352,5 @@ def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Re
     return Report(
         Chain(count, head, line, fault), began, previous, builder.run, tuple(builder.hosts), tuple(builder.verdicts),
         builder.confirmed, _build_events(builder.survey.events), tuple(builder.build_steps()), tuple(builder.backups),
-        tuple(gaps), builder.ended, tuple(builder.earlier), compare(records), builder.snapshot,
+        tuple(gaps), builder.ended, tuple(builder.earlier), compare(records), builder.snapshot, builder.repairs,
     )  # fmt: skip

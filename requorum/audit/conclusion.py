@@ -116,8 +116,8 @@ def _interrupted(report: Report) -> _Outcome:
 def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
     """Describe a run that ended with exit code 0."""
     changed, changes = bool(report.effective_changes), _describe_changes(report)
-    noun, done = ("restore", "RESTORED") if report.is_restore else ("recovery", "RECOVERED")
-    if run.mode != "abort" and not ended.missing and not changed and _is_healthy_but_empty(report):
+    noun, done = report.terms.noun, report.terms.done
+    if not report.terms.is_rollback and not ended.missing and not changed and _is_healthy_but_empty(report):
         explanation = (
             "Nothing was ever written to this cluster through the v3 API. "
             "If it used to contain data, every member has lost it: restore a snapshot with --restore."
@@ -138,8 +138,8 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
         return "good", "PRECONDITIONS MET", changes, f"The {noun} can be run."
     if run.mode == "plan":
         return "good", "PLAN", changes, f"This page shows what a {noun} would do. Review it, then run the {noun}."
-    if run.mode == "abort":
-        return "good", "ROLLED BACK" if changed else "NOTHING TO ROLL BACK", changes, _as_sentence(ended.answer)
+    if report.terms.is_rollback:
+        return "good", done if changed else "NOTHING TO ROLL BACK", changes, _as_sentence(ended.answer)
     total = len(ended.healthy) + len(ended.missing)
     if not total:
         explanation = "Every step passed, but the final health check could not be completed. Repeat the command."
@@ -158,7 +158,7 @@ def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport
     """Describe a run that ended by itself with an exit code other than 0."""
     if report.confirmation and not report.confirmation.confirmed.given:
         explanation = (
-            f"The {'abort' if run.mode == 'abort' else 'recovery'} was not confirmed. "
+            f"The {report.terms.confirmed} was not confirmed. "
             f"On a terminal, repeat the command to be asked again. Without a terminal, add --confirm {run.cluster}."
         )
         return "bad", "NOT CONFIRMED", _describe_changes(report), explanation

@@ -17,12 +17,14 @@ from requorum.audit.records import (
     HostSurveyed,
     NoteTopic,
     Phase,
+    RepairFound,
     Run,
     RunOutline,
     SnapshotGiven,
     StepOutcome,
     VerdictGiven,
 )
+from requorum.audit.terms import RECOVERY, REPAIR, RESTORE, Terms
 from requorum.audit.text import title_of
 from requorum.audit.times import between
 
@@ -297,6 +299,13 @@ class Report:
     plan: Comparison | None = None
     """Planned against done, if the run wrote a plan or was given one."""
     snapshot: SnapshotGiven | None = None
+    repairs: tuple[RepairFound, ...] = ()
+
+    @property
+    def terms(self) -> Terms:
+        """The words for the procedure after which the run is named."""
+        terms = RESTORE if self.is_restore else REPAIR if any(one.is_alone for one in self.repairs) else RECOVERY
+        return terms.rolled_back() if self.run and self.run.mode == "abort" else terms
 
     @property
     def is_restore(self) -> bool:

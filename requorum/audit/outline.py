@@ -76,7 +76,9 @@ def function_of(step: str) -> str:
 def outline_of(report: Report) -> RunOutline:
     """Return the outline of a run."""
     run, verdict = report.run, report.verdicts[0] if report.verdicts else None
-    crossings = sorted(crossing for step in report.steps if (crossing := _crossing(step)))
+    final = {name for name, meaning in MEANINGS.items() if meaning.changes_members}
+    final |= {repair.no_return_step for repair in report.repairs}
+    crossings = sorted(crossing for step in report.steps if (crossing := _crossing(step, final)))
     passed = [crossing for crossing in crossings if crossing[1] == "passed"]
     at, no_return, step_name = next(iter(passed or crossings), _NO_CROSSING)
     writes = sorted(
@@ -118,12 +120,12 @@ def _action_phase(step: StepReport) -> PhaseReport | None:
     return next((phase for phase in reversed(step.phases) if phase.kind == "action"), None)
 
 
-def _crossing(step: StepReport) -> tuple[str, NoReturn, str] | None:
-    """Return when and how certainly a step changed the member list, with the step's name; None if it did not."""
+def _crossing(step: StepReport, final: set[str]) -> tuple[str, NoReturn, str] | None:
+    """Return when and how certainly one of the `final` steps passed the point of no return, with its name."""
     function, action, changes = function_of(step.id), _action_phase(step), step.effective_changes
     if function == JOIN:  # members are added through the survivor
         changes = tuple(change for change in changes if change.host != step.host)
-    if not (function in MEANINGS and MEANINGS[function].changes_members and action and changes):
+    if not (function in final and action and changes):
         return None
     if function == FORCE:  # the earlier changes only prepare the start
         return changes[-1].began, "passed" if action.outcome == "passed" else "possible", step.name

@@ -32,6 +32,7 @@ def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
         *_time_without_quorum(report, recovery),
         *_data_loss(report, recovery),
         *(_snapshot(report) if report.is_restore else _survivor(report, recovery)),
+        *(Fact("Repair", repair.title, "\n".join(repair.hosts)) for repair in report.repairs),
         *_point_of_no_return(report, recovery),
         Fact("Operators" if len(recovery.operators) > 1 else "Operator", "\n".join(recovery.operators)),
         Fact("Reason", "\n".join(recovery.reasons)),
@@ -126,10 +127,9 @@ def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if not _concerns_recovery(report, recovery):
         return
     is_forced = any(run.verdict == "lost" for run in recovery.runs)
-    if recovery.runs[-1].mode == "abort" and not recovery.no_return.state:
+    if report.terms.is_rollback and not recovery.no_return.state:
         if report.ended and report.ended.exit == 0 and report.effective_changes:
-            event = "the restored cluster started" if report.is_restore else "the member list changed"
-            yield Fact("Data loss", "None from this recovery", f"It was rolled back before {event}.")
+            yield Fact("Data loss", "None from this recovery", f"It was rolled back before {report.terms.no_return}.")
     elif report.is_restore and (recovery.is_complete or recovery.runs[-1].verdict == RESTORE):
         label = "Data loss" if recovery.no_return.state else "Data loss if the snapshot is restored"
         yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
@@ -146,15 +146,13 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
     run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
     where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
     if crossing.state == "passed":
-        event = "The restored cluster has started." if report.is_restore else "The member list has changed."
-        yield Fact(label, "Passed", where if crossing.at else f"{event} No journal here shows when.")
+        yield Fact(label, "Passed", where if crossing.at else f"{report.terms.passed} No journal here shows when.")
     elif crossing.state == "possible":
         yield Fact(label, "May have been passed", f"{where} That step did not succeed; the next run will find out.")
     elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
         yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
     elif _acts(report, recovery):
-        event = "The restored cluster was not started." if report.is_restore else "The member list was not changed."
-        yield Fact(label, "Not passed", event)
+        yield Fact(label, "Not passed", report.terms.not_passed)
 
 
 def _duration(report: Report, recovery: Recovery) -> Fact:
@@ -180,12 +178,11 @@ def _members(report: Report) -> Iterator[Fact]:
 
 def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if report.backups:
-        detail = "Of the configuration. Old data is moved aside, not copied." if report.is_restore else ""
         more = " in this run" if len(recovery.runs) > 1 else ""
-        yield Fact("Backups", f"{len(report.backups)} verified{more}", detail, "#backups")
-    elif report.is_restore:
+        yield Fact("Backups", f"{len(report.backups)} verified{more}", report.terms.backups, "#backups")
+    elif report.terms.backups:
         return  # old data is moved aside, not copied
     elif report.effective_changes and len(recovery.runs) > 1:
         yield Fact("Backups", "see the earlier runs", link="#runs")
-    elif report.effective_changes and not (report.run and report.run.mode == "abort"):
+    elif report.effective_changes and not report.terms.is_rollback:
         yield Fact("Backups", "none recorded")  # an abort takes none: it keeps those of the recovery

@@ -101,6 +101,20 @@ class VerdictGiven:
 
 
 @dataclass(frozen=True)
+class RepairFound:
+    """A repair that the run plans, makes or rolls back."""
+
+    kind: ClassVar[str] = "repair"
+    name: str
+    title: str
+    hosts: tuple[str, ...]
+    is_alone: bool
+    """No new cluster is started, so the run is called a repair."""
+    no_return_step: str
+    """The function of the step that cannot be undone; empty if there is none."""
+
+
+@dataclass(frozen=True)
 class SnapshotGiven:
     """The snapshot of a restore. A run that lacks the file, such as an abort, records what the recovery marker says."""
 
@@ -458,6 +472,7 @@ Record = (
     | HostSurveyed
     | VerdictGiven
     | SnapshotGiven
+    | RepairFound
     | Confirmed
     | RunOutline
     | PlanRecorded

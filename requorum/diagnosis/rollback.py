@@ -116,13 +116,14 @@ def plan_rollback(
     problems += [problem for facts in reached for problem in _check_restorable(facts)]
 
     newest = max(markers.values(), key=lambda one: one.recovery)
+    no_action = "Remove the marker." if newest.repairs else "Only remove the marker."
     return RollbackPlan(
         recovery=newest.recovery,
         survivor=newest.survivor,
         operator=newest.operator,
         hosts=tuple(name for name in inventory.host_names if name in markers),
         actions=(
-            *(f"{facts.name}: {' '.join(rollback_actions(facts)) or 'Only remove the marker.'}" for facts in marked),
+            *(f"{facts.name}: {' '.join(rollback_actions(facts)) or no_action}" for facts in marked),
             *(f"{facts.name}: {' '.join(actions)}" for facts in clients if (actions := _client_actions(facts))),
         ),
         problems=tuple(problems),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from requorum.diagnosis.bump import (
     can_bump_in_database,
@@ -16,14 +15,12 @@ from requorum.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.diagnosis.restore.versions import restore_tool_version
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
+from requorum.engine.run import Run
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
 from requorum.facts.bump import bump_of, includes_bump, is_bumped, recorded_bumps, revision_of, v2_data_command
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
+from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
 from requorum.remote import Remote, harmless
-
-if TYPE_CHECKING:
-    from requorum.engine.run import Run
 
 
 def add_forced_bump(run: Run) -> Diagnosis:
@@ -34,17 +31,6 @@ def add_forced_bump(run: Run) -> Diagnosis:
     decision, record = _decide(run)
     found = replace(run.current_diagnosis, bump=decision, bump_record=record)
     return found.refused(decision.problems if decision else ())
-
-
-def with_bump(marker: Marker, diagnosis: Diagnosis) -> Marker:
-    """Return a marker with the decision on the bump, which a resumed run needs."""
-    record, decision = diagnosis.bump_record, diagnosis.bump
-    return replace(
-        marker,
-        bump=record if isinstance(record, Restore) else None,
-        database_bump=record if isinstance(record, DatabaseBump) else None,
-        lossless=decision.reason is Reason.NOTHING_LOST if decision else marker.lossless,
-    )
 
 
 def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:

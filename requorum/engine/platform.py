@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar, Generic, TypeVar
 
 from requorum.changes.base import Change
 from requorum.diagnosis.verdict.diagnose import Diagnosis
@@ -12,11 +12,11 @@ from requorum.facts.clients import ClientState
 from requorum.problems import Problem
 from requorum.remote import Output
 
-if TYPE_CHECKING:
-    from requorum.engine.run import Run
+RunT = TypeVar("RunT")
+"""`engine.run.Run`. It is a parameter because the run holds its platforms, and so imports this module."""
 
 
-class Platform:
+class Platform(Generic[RunT]):
     """What the engine and the generic steps need from a platform. Every method does nothing unless it is overridden.
 
     Editing endpoints and restarting clients is not part of this interface. Each platform has its own steps and fixture for
@@ -47,21 +47,21 @@ class Platform:
         """
         return None
 
-    def read_local(self, run: Run) -> object | None:
+    def read_local(self, run: RunT) -> object | None:
         """Return the platform's state on the control node, for `Run.local_state`. Called after the hosts are surveyed."""
         return None
 
-    def amend_diagnosis(self, run: Run, diagnosis: Diagnosis) -> Diagnosis:
+    def amend_diagnosis(self, run: RunT, diagnosis: Diagnosis) -> Diagnosis:
         """Return the diagnosis with any work added that is pending on the control node."""
         return diagnosis
 
     # Messages for the operator
 
-    def notes(self, run: Run) -> list[str]:
+    def notes(self, run: RunT) -> list[str]:
         """Return what the operator should know once the verdict is given."""
         return []
 
-    def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+    def planned_changes(self, run: RunT) -> list[tuple[str, str]]:
         """Return what this run will change, as pairs of label and text, for the operator to confirm."""
         return []
 
@@ -69,23 +69,23 @@ class Platform:
         """Return why the platform's own snapshot method is not used on a host while there is no quorum, if it has one."""
         return ""
 
-    def snapshot_fallback(self, run: Run, facts: AnyFacts, directory: PurePosixPath) -> str:
+    def snapshot_fallback(self, run: RunT, facts: AnyFacts, directory: PurePosixPath) -> str:
         """Return why the snapshot in a directory was not saved with the platform's own method, if that failed."""
         return ""
 
-    def manual_tasks(self, run: Run) -> list[str]:
+    def manual_tasks(self, run: RunT) -> list[str]:
         """Return what the operator has to do after the recovery."""
         return []
 
     # Joining
 
-    def after_join(self, run: Run, host: str) -> list[Change]:
+    def after_join(self, run: RunT, host: str) -> list[Change]:
         """Return quick changes that let a host's client start while the other hosts join. A later step must repeat them."""
         return []
 
     # Rollback
 
-    def rollback_obstacles(self, run: Run) -> list[Problem]:
+    def rollback_obstacles(self, run: RunT) -> list[Problem]:
         """Return what prevents the platform's state on the control node from being restored."""
         return []
 

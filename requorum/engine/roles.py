@@ -254,6 +254,7 @@ class Roles:
         changed = {diagnosis.survivor, *diagnosis.others, *diagnosis.joiners}
         if diagnosis.verdict is Verdict.RESTORE:
             changed.update(diagnosis.members)
+        changed.update(name for work in diagnosis.repairs for name in work.hosts)
         return changed | self._probed_members() | self._leftovers()
 
     def _probed_members(self) -> set[str]:

@@ -15,41 +15,28 @@ from datetime import datetime, timezone
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO
+from typing import IO, Protocol
 
 from requorum import __version__
 from requorum.audit.journal import Journal, utc_now
-from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, HostSurveyed, Mode, VerdictGiven
+from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, Mode
 from requorum.audit.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.diagnosis.bump import describe_second_cluster
-from requorum.diagnosis.client_hosts import add_client_hosts, unreachable_client_hosts
+from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
-from requorum.diagnosis.hazards.other_cluster import without_other_cluster
+from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.preflight.certificates import CertificateOrder, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
-from requorum.diagnosis.restore.preflight import bump_for_restore
-from requorum.diagnosis.restore.records import without_markers
-from requorum.diagnosis.restore.versions import check_versions
-from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
-from requorum.engine.bump import add_forced_bump, with_bump
-from requorum.engine.earlier_runs import outline_earlier_runs
+from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.lock import Lock, LockedError
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
-from requorum.engine.snapshots.restore_survey import compare_hosts, read_users
-from requorum.engine.snapshots.search import suggest_snapshots
-from requorum.engine.snapshots.source import SnapshotSource
-from requorum.engine.survey.authentication import LoginCheck
-from requorum.engine.survey.describe import describe_host
 from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.observed import is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.etcd.bump import Bump
-from requorum.etcd.snapshot import Snapshot
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, marker_test
@@ -62,15 +49,6 @@ from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
 
-LOCKED_SECONDS = 10.0
-"""How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
-
-BUSY_SECONDS = 90.0
-"""How long the survey waits for a change that another run is still applying."""
-
-SETTLE_SECONDS = 15.0
-"""How long the survey waits for running members to elect a leader: several election timeouts."""
-
 _PER_PROCESS = (
     "journal",
     "remotes",
@@ -80,9 +58,16 @@ _PER_PROCESS = (
     "lock",
     "_step",
     "_running",
-    "source",
+    "resources",
 )
 """The attributes of a Run that are not sent to workers. Each process creates its own."""
+
+
+class Resource(Protocol):
+    """Something that a procedure keeps open until the run ends."""
+
+    def close(self) -> None:
+        """Release it."""
 
 
 @dataclass
@@ -101,7 +86,7 @@ class Run:
     survey: Mapping[str, HostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the etcd hosts, in inventory order."""
     diagnosis: Diagnosis | None = None
-    rollback_plan: RollbackPlan = field(default_factory=RollbackPlan)
+    """What the procedures have made of the survey."""
     recovery: str = ""
     """The name of the run that began the recovery: this one, unless it resumes another."""
     token: str = field(default_factory=lambda: secrets.token_hex(6))
@@ -109,7 +94,7 @@ class Run:
     since: str = field(default_factory=lambda: f"{utc_now()[:19]}Z")
     client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
-    platforms: Sequence[Platform] = ()
+    platforms: Sequence[Platform[Run]] = ()
     local_state: dict[str, object] = field(default_factory=dict)
     """What each platform read on the control node, by platform name."""
     assumed: Diagnosis | None = None
@@ -120,11 +105,8 @@ class Run:
     """That plan's survivor."""
     auth_enabled: bool = False
     """The survivor was found to have v3 authentication enabled."""
-    restore: str = ""
-    """The value of `--restore`. Set it before `inspect_hosts`."""
-    snapshot: Snapshot | None = None
-    """What `restore` names; None without that option, or if `snapshot_problems` says why it is unusable."""
-    snapshot_problems: tuple[Problem, ...] = ()
+    options: Mapping[str, str] = field(default_factory=dict)
+    """The values of the command-line options that procedures read, by name."""
 
     def __post_init__(self) -> None:
         self._connect()
@@ -148,7 +130,7 @@ class Run:
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None
         self.lock: IO[str] | None = None
-        self.source: SnapshotSource | None = None
+        self.resources: dict[str, Resource] = {}
         self.surveyed_at = time.monotonic()
 
     def __getstate__(self) -> dict[str, object]:
@@ -159,9 +141,10 @@ class Run:
         self.__dict__.update(state)
         self._connect()
         if self.mode == "plan":
-            self._make_model()
+            self.make_model()
 
-    def _make_model(self) -> None:
+    def make_model(self) -> None:
+        """Make the executors simulate their changes, starting from the survey."""
         beside = {name: facts for name, facts in self.client_hosts.items() if isinstance(facts, ClientHostFacts)}
         written = {name: replace(f, conf=f.move.written) if f.move else f for name, f in self.reached.items()}
         self.model = Model(written, client_hosts=beside)
@@ -253,42 +236,24 @@ class Run:
     @property
     def acts(self) -> bool:
         """There is something to do, and nothing prevents it."""
-        return self.rollback_plan.acts if self.mode == "abort" else self.current_diagnosis.acts
+        return (self.current_diagnosis.rollback or self.current_diagnosis).acts
+
+    @property
+    def rollback_plan(self) -> RollbackPlan:
+        """The diagnosis's plan for an abort; an empty plan in any other run."""
+        return (self.diagnosis.rollback if self.diagnosis else None) or RollbackPlan()
 
     @property
     def marker(self) -> Marker:
-        """The marker for this recovery. A resumed recovery keeps its original operator, run and member list."""
-        survivor, forces = self.current_diagnosis.survivor, self.current_diagnosis.verdict is Verdict.LOST
-        existing = [m for m in self._markers() if m.recovery == self.recovery]
-        if existing:
-            dropped = max(m.way_back for m in existing)
-            dropped = "" if is_rollback_obsolete(dropped, self.reached.get(survivor)) else dropped
-            forces = forces or any(m.forces for m in existing)
-            marker = replace(existing[0], survivor=survivor, found=None, way_back=dropped, forces=forces)
-            marker = with_bump(marker, self.current_diagnosis)
-            plan = max(m.plan for m in existing) or self.approved_plan
-            return replace(marker, unseen=self._unreachable_since_force, plan=plan)
-        facts = self.reached.get(survivor)
-        members = member_lines(facts) if facts else ()
-        term = facts.data.last_term if facts and facts.data else 0
-        marker = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
-        if (restore := self.current_diagnosis.restore) and (bump := self.restore_bump):
-            marker = replace(marker, restore=replace(restore, token=f"requorum-{self.recovery}", bump=bump.amount))
-        marker = with_bump(marker, self.current_diagnosis)
-        return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term, plan=self.approved_plan)
-
-    @property
-    def restore_bump(self) -> Bump | None:
-        """Whether the restore bumps the revision; None unless this run restores a snapshot."""
-        restore = self.current_diagnosis.restore
-        if restore is None or self.snapshot is None:
-            return None
-        return bump_for_restore(self.inventory, list(self.reached.values()), restore, self.snapshot)
+        """The marker for this recovery, with what the procedures have decided."""
+        new = Marker(self.recovery, self.inventory.cluster, "", self.operator, self.name, plan=self.approved_plan)
+        marker = make_marker(new, self.own_markers, self.current_diagnosis, self.reached)
+        return replace(marker, unseen=self._unreachable_since_force)
 
     @property
     def bump(self) -> Bump | None:
         """Whether the revision is bumped; None unless the recovery restores a snapshot or forces a member."""
-        return self.restore_bump or self.current_diagnosis.bump
+        return self.current_diagnosis.bump
 
     @property
     def backed_up(self) -> list[HostFacts]:
@@ -298,11 +263,17 @@ class Run:
 
     def has_lost_marker(self, host: str) -> bool:
         """Return whether a host is the survivor of the resumed recovery and has lost its marker."""
-        resumed = [marker for marker in self._markers() if (marker.recovery, marker.survivor) == (self.recovery, host)]
+        resumed = [marker for marker in self.own_markers if marker.survivor == host]
         return any(is_marker_lost(marker, self.survey) for marker in resumed)
 
-    def _markers(self) -> list[Marker]:
-        return [facts.marker for facts in self.reached.values() if facts.marker]
+    @property
+    def own_markers(self) -> list[Marker]:
+        """The markers that earlier runs of this recovery have written."""
+        return [f.marker for f in self.reached.values() if f.marker and f.marker.recovery == self.recovery]
+
+    def adopt_recovery(self) -> None:
+        """Continue the newest recovery that has a marker in the survey, or else begin one."""
+        self.recovery = max((f.marker.recovery for f in self.reached.values() if f.marker), default=self.name)
 
     @property
     def backup_folder(self) -> Path:
@@ -343,76 +314,12 @@ class Run:
             )
         )
 
-    def inspect_hosts(self, breaking: str = "") -> None:
-        """Survey every host and diagnose the cluster. If the members may be electing a leader, wait for that.
-
-        A run that changes hosts also waits for other runs to stop changing them, because its survey would be out of date.
-        It does not wait for the run named in `breaking`, whose lock it is about to break.
-        """
-        began = time.monotonic()
-        if self.restore and self.source is None:  # it is read once, while the hosts are surveyed
-            self.source = SnapshotSource(self.restore, self.inventory.cluster, self.remotes)
-        while True:
-            with ThreadPoolExecutor(max_workers=1) as pool:
-                client_hosts = pool.submit(self.client_host_surveyor.all)
-                self.survey = self.surveyor.all()
-                self.client_hosts = client_hosts.result()
-            found = self._with_approved_survivor(self._diagnose())
-            self.diagnosis = add_client_hosts(self.inventory, self.survey, self.client_hosts, found)
-            timeout = SETTLE_SECONDS if self.diagnosis.settling else 0.0
-            if self.changes:
-                locks = [facts.lock for facts in self.all_reached.values()]
-                timeout = max(timeout, LOCKED_SECONDS if self.holders(breaking) else 0.0)
-                timeout = max(timeout, BUSY_SECONDS if any(lock.busy for lock in locks) else 0.0)
-            self.surveyed_at = time.monotonic()
-            if self.surveyed_at - began >= timeout:
-                break
-            time.sleep(0.5)
-        users = read_users(self.snapshot) if self.snapshot else None
-        login = LoginCheck(self.inventory.etcd.auth, self.remotes, self.reached, self.diagnosis, users)
-        self.auth_enabled, problems = login.run()
-        self.diagnosis = self.diagnosis.refused(problems, first=True)
-        for one in self.platforms:
-            if (state := one.read_local(self)) is not None:
-                self.local_state[one.name] = state
-            self.diagnosis = one.amend_diagnosis(self, self.diagnosis)
-        if not self.restore and self.mode != "abort":
-            remotes = [self.remotes[name] for name in self.reached]
-            self.diagnosis = suggest_snapshots(self.diagnosis, self.inventory, remotes, self.folder.parent)
-        self.recovery = max((m.recovery for m in self._markers()), default=self.name)
-        if self.mode != "abort":
-            self.diagnosis = add_forced_bump(self)
-        if self.mode == "abort":
-            survey = without_other_cluster(self.inventory, self.survey)
-            self.rollback_plan = plan_rollback(self.inventory, survey, self.client_hosts)
-        if self.mode == "plan":
-            self._make_model()
-
-    def _diagnose(self) -> Diagnosis:
-        """Diagnose the survey. For a restore, first compare it with the snapshot."""
-        if self.source is not None:
-            self.snapshot, self.snapshot_problems = self.source.result()
-        if self.snapshot is None:
-            return diagnose(self.inventory, self.survey).refused(self.snapshot_problems, first=True)
-        self.survey = compare_hosts(self.surveyor, self.survey, self.snapshot)
-        found = diagnose(self.inventory, self.survey, self.snapshot)
-        restore = found.restore
-        if restore is None or restore.token:
-            return found
-        self.survey = without_markers(self.survey)
-        found = found.refused(
-            check_versions(self.snapshot, [f for f in self.reached.values() if f.name in found.members])
-        )
-        bump = bump_for_restore(self.inventory, list(self.reached.values()), restore, self.snapshot)
-        return found.refused(bump.problems)
-
-    def _with_approved_survivor(self, found: Diagnosis) -> Diagnosis:
-        """Keep the plan's survivor if the diagnosis chose another only for being the leader now."""
-        chosen = self.reached.get(found.survivor)
-        is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
-        if is_any_member and self.approved_survivor in found.members:
-            return replace(found, survivor=self.approved_survivor)
-        return found
+    def inspect_hosts(self) -> None:
+        """Survey every host once."""
+        with ThreadPoolExecutor(max_workers=1) as pool:
+            client_hosts = pool.submit(self.client_host_surveyor.all)
+            self.survey = self.surveyor.all()
+            self.client_hosts = client_hosts.result()
 
     def pending_hosts(self) -> dict[str, PendingRead]:
         """Return the reads that `inspect_hosts` is waiting for, by host. It is safe to call this from another thread."""
@@ -440,45 +347,6 @@ class Run:
     def client_rollback_obstacles(self) -> list[Problem]:
         """Return what prevents the platforms' files on the control node from being restored."""
         return [problem for one in self.platforms for problem in one.rollback_obstacles(self)]
-
-    def record_survey(self) -> None:
-        """Journal the survey, the verdict, and the earlier runs of the recovery."""
-        for name, facts in self.all_hosts.items():
-            is_reached = not isinstance(facts, UnreachableHost)
-            self.journal.add(HostSurveyed(name, is_reached, describe_host(facts), member_state(facts)))
-        self.record_verdict()
-        if self.changes:
-            for outline in outline_earlier_runs(self.folder, self._continued()):
-                self.journal.add(outline)
-
-    def _continued(self) -> dict[str, str]:
-        """Return the recoveries that this run continues, each with its first operator.
-
-        A forced start whose removed hosts rejoin only now counts too, although its recovery marker is gone.
-        """
-        markers = [marker for marker in self._markers() if marker.recovery == self.recovery]
-        if self.mode == "recovery" and self.current_diagnosis.verdict is Verdict.UNFINISHED:
-            markers += [facts.forced_by for facts in self.reached.values() if facts.forced_by and facts.api.is_healthy]
-        return {marker.recovery: marker.operator for marker in markers}
-
-    def record_verdict(self) -> None:
-        """Journal the verdict."""
-        found = self.current_diagnosis
-        self.journal.add(
-            VerdictGiven(
-                verdict=found.verdict.value,
-                proof=found.proof,
-                advice=found.advice,
-                survivor="" if found.restore else found.survivor,
-                loss=found.loss,
-                hosts=self.inventory.host_names,
-                recovery=self.recovery,
-                codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
-                never_written=found.never_written,
-                leader_lost_at=leader_lost_at(self.reached.values()),
-                past_no_return=is_past_no_return(self.reached.get(found.survivor), list(self.reached.values())),
-            )
-        )
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
@@ -588,8 +456,8 @@ class Run:
         """Close every connection and release the lock."""
         for remote in self.remotes.values():
             remote.close()
-        if self.source is not None:
-            self.source.close()
+        for resource in self.resources.values():
+            resource.close()
         if self.lock is not None:
             self.lock.close()
 
@@ -601,7 +469,7 @@ class Run:
 
 
 def new_run(
-    mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], platforms: Sequence[Platform]
+    mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], platforms: Sequence[Platform[Run]]
 ) -> Run:
     """Create a run with its own directory under `reports`, named after the UTC time."""
     parent = reports / inventory.cluster

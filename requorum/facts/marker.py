@@ -161,6 +161,16 @@ class DatabaseBump:
 
 
 @dataclass(frozen=True, slots=True)
+class RepairWork:
+    """A repair that is part of a recovery. The field names are JSON keys."""
+
+    name: str
+    hosts: tuple[str, ...]
+    details: tuple[tuple[str, str], ...] = ()
+    """The keys and values that the repair needs in order to be resumed or undone."""
+
+
+@dataclass(frozen=True, slots=True)
 class Marker:
     """The content of a marker. The field names are the JSON keys, which are a stored format."""
 
@@ -205,6 +215,7 @@ class Marker:
     """Set if the revision is bumped after the forced start by editing the survivor's database."""
     lossless: bool = False
     """The forced start is known to lose no acknowledged write, so clients need neither a bump nor a restart."""
+    repairs: tuple[RepairWork, ...] = ()
 
     @property
     def any_bump(self) -> DatabaseBump | Restore | None:
@@ -231,6 +242,8 @@ class Marker:
         for name in ("restore", "bump", "database_bump"):
             if values[name] is not None:
                 data[name] = asdict(values[name])
+        if self.repairs:
+            data["repairs"] = [{**asdict(one), "details": dict(one.details)} for one in self.repairs]
         return data
 
 
@@ -281,6 +294,7 @@ def _from_dict(data: dict[str, Any]) -> Marker:
             "unseen": tuple(str(name) for name in known.get("unseen", ())),
             "found": _baseline(found) if found else None,
             "earlier": _from_dict(earlier) if earlier else None,
+            "repairs": tuple(map(_repair, known.get("repairs", ()))),
             "forces": bool(known.get("forces", True)),
             "restore": _restore(known["restore"]) if known.get("restore") else None,
             "bump": _restore(known["bump"]) if known.get("bump") else None,
@@ -297,6 +311,13 @@ def _restore(data: dict[str, Any]) -> Restore:
     if not members or not data.get("token"):
         raise ValueError("the restore has no members or no token")
     return Restore(**{**_known_fields(Restore, data), "members": members, "absent": tuple(data.get("absent", ()))})
+
+
+def _repair(data: dict[str, Any]) -> RepairWork:
+    if not data.get("name") or not isinstance(data.get("hosts"), list):
+        raise ValueError("a repair has no name or no hosts")
+    details = tuple((key, str(value)) for key, value in data.get("details", {}).items())
+    return RepairWork(str(data["name"]), tuple(map(str, data["hosts"])), details)
 
 
 def _database_bump(data: dict[str, Any]) -> DatabaseBump:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from requorum.engine.platform import Platform
+from requorum.engine.run import Run
 from requorum.inventory import Inventory
 from requorum.platforms.ansible.platform import AnsiblePlatform
 from requorum.platforms.flannel.platform import FlannelPlatform
@@ -10,7 +11,7 @@ from requorum.platforms.kubernetes.platform import KubernetesPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 
 
-def platforms_for(inventory: Inventory) -> tuple[Platform, ...]:
+def platforms_for(inventory: Inventory) -> tuple[Platform[Run], ...]:
     """Return the platforms for a run, in the order in which they are reported and rolled back."""
     masters = frozenset(inventory.master_names)
     return OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform(), AnsiblePlatform()

@@ -21,7 +21,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.lock import LockedError
-from requorum.engine.run import SETTLE_SECONDS, Run, new_run
+from requorum.engine.run import Run, new_run
 from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import options, signals
@@ -31,9 +31,8 @@ from requorum.plugin.output import last_block
 from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
 from requorum.plugin.output.layout import labelled, sentence
 from requorum.plugin.output.readiness import ASSUMPTION
-from requorum.plugin.output.restore import restore_of, snapshot_record
 from requorum.plugin.output.screen import Screen, Write
-from requorum.plugin.output.survey import describe_abort, describe_survey, reporting_progress
+from requorum.plugin.output.survey import describe_survey, reporting_progress
 from requorum.plugin.output.terminal import Follower, display_name
 from requorum.plugin.plans.approval import Approval
 from requorum.plugin.plans.writer import PlanWriter
@@ -41,6 +40,10 @@ from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
 from requorum.plugin.untested_version import OPTION, refuse_untested_version, untested_version_note
+from requorum.procedures import inspection
+from requorum.procedures.base import Procedure
+from requorum.procedures.registry import Procedures
+from requorum.procedures.restore import RESTORE_OPTION
 from requorum.remote import RemoteError
 from requorum.remote import lock as hostlock
 
@@ -69,7 +72,7 @@ class Controller(StepRunner):
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
                 f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
-        run.restore = options.snapshot_of(config)
+        run.options = {RESTORE_OPTION: options.snapshot_of(config)}
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write
@@ -94,6 +97,10 @@ class Controller(StepRunner):
         directory = tempfile.TemporaryDirectory(prefix="requorum-")
         config.add_cleanup(directory.cleanup)
         return Path(directory.name)
+
+    @property
+    def _procedure(self) -> Procedure:
+        return Procedures(self.run).leading
 
     # Before the steps
 
@@ -130,7 +137,7 @@ class Controller(StepRunner):
                 readiness=self.run.checks_readiness,
             )
             self._follower.start()
-            if self.mode == "recovery" and self.run.acts and self.run.inventory.backup.fetch:
+            if self._procedure.must_end_serving and self.run.acts and self.run.inventory.backup.fetch:
                 self._fetching = BackgroundFetch(self.run)
                 self._fetching.start()
 
@@ -151,15 +158,13 @@ class Controller(StepRunner):
             run.take_lock(seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
         with reporting_progress(run, self._write):
-            run.inspect_hosts(breaking)
-        run.record_survey()
-        if record := snapshot_record(run):
-            run.journal.add(record)
+            inspection.examine(run, breaking)
+        inspection.record_survey(run)
         self._show_survey()
         if not may_change:
             for holder, hosts in run.holders().items():
                 self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
-        elif run.acts or breaking or self.mode == "abort":  # a run that has only just started has no marker yet
+        elif run.acts or breaking or self._procedure.terms.is_rollback:  # a run that just began has no marker yet
             refuse_if_locked(run, breaking)
             if breaking and not run.locked_by(breaking):
                 unlocked = f"No reachable host is locked, by run {breaking} or any other."
@@ -185,8 +190,8 @@ class Controller(StepRunner):
         shown_later = last_block.blocking_problems(self.run) if has_failure_blocks else ()
         for text, tone in describe_survey(self.run, shown_later):
             self._write(text, tone)
-        if self.mode == "abort":
-            self._write(f"\n{describe_abort(self.run)}")
+        for item in self._procedure.listing():
+            self._write(f"\n{labelled(*item)}")
         if not has_failure_blocks:
             for text in last_block.unshown_refusal(self.run, self._screen.is_shown):
                 self._write(text)
@@ -267,8 +272,7 @@ class Controller(StepRunner):
             finish_fetching(self._fetching, self._write)
         final: Diagnosis | None = self.run.current_diagnosis
         if self.run.changes and self.run.acts:
-            # After an abort the cluster may be without quorum, as it was before the recovery.
-            should_serve = self.mode == "recovery" and not session.testsfailed
+            should_serve = self._procedure.must_end_serving and not session.testsfailed
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
         code = self._end(final, status=int(session.exitstatus))
         self._remove_repeats_from_failures()
@@ -317,7 +321,7 @@ class Controller(StepRunner):
 
     def _final_diagnosis(self, *, wait_for_election: bool) -> Diagnosis | None:
         """Survey again and return the diagnosis, or None if that fails or is interrupted."""
-        deadline = time.monotonic() + (SETTLE_SECONDS if wait_for_election else 0)
+        deadline = time.monotonic() + (inspection.SETTLE_SECONDS if wait_for_election else 0)
         try:
             with reporting_progress(self.run, self._write), loading_renderers():
                 while True:
@@ -382,10 +386,10 @@ class Controller(StepRunner):
         lines += [*last_block.cluster_state(self.run, ended, self._final), *counts]
         lines += [*self._plan_lines, *self._approval.summary()]
         answer = ended.answer
-        if self.mode == "abort" and self.run.acts:  # the confirmation has listed what is left unchanged
-            answer = answer.removesuffix("".join(f"\n{line}" for line in self.run.rollback_plan.left))
+        if self.run.acts:  # the confirmation has listed what is left unchanged
+            answer = answer.removesuffix("".join(f"\n{line}" for _, line in self._procedure.exceptions()))
         self._write("")
-        self._write(*last_block.outcome_line(ended, answer, is_restore=restore_of(self.run) is not None))
+        self._write(*last_block.outcome_line(ended, answer, self._procedure.terms))
         self._write("\n".join([*lines, *self._evidence.lines]))
         self._has_last_block = True
 

@@ -23,7 +23,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import UnreachableHost
 from requorum.plugin.output.layout import plural, sentence, unique
-from requorum.plugin.output.restore import restore_of
+from requorum.procedures.registry import Procedures
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
@@ -141,7 +141,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         refused: why no step was started, if that is so.
         status: pytest's own exit status.
     """
-    total, first = tally(run.journal), run.diagnosis
+    total, first, procedure = tally(run.journal), run.diagnosis, Procedures(run).leading
     healthy = final.members if final is not None and _is_serving(final) else ()
     missing: tuple[str, ...] = ()
     if final is not None:
@@ -152,15 +152,15 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         result, code, answer = ("interrupted", INTERRUPTED, [refused]) if stopped else ("refused", REFUSED, [refused])
     elif unsuccessful := _unsuccessful(run, total, stopped=stopped, status=status, count=count):
         result, code, answer = unsuccessful
-    elif run.mode == "abort":
-        result, code, answer = "aborted", DONE, _aborted(run)
+    elif ending := procedure.ending():
+        (result, answer), code = ending, DONE
     elif status == pytest.ExitCode.NO_TESTS_COLLECTED:
         result, code = run.mode, NONE_CHOSEN
         answer = ["None of the selected steps applies to this cluster in its current state.", UNCHANGED]
     elif run.mode == "checks" and total.skipped and not total.passed:
         result, code, answer = run.mode, NONE_CHOSEN, ["Every selected check was skipped.", UNCHANGED]
-    elif run.mode != "recovery":
-        result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_already_restored(run)]
+    elif not run.changes:
+        result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_remarks(run)]
         answer += _empty_store_warning(first)
     elif final is None:
         result, code = ("recovered" if total.changed else "healthy"), DONE
@@ -171,7 +171,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         answer = [f"Every step passed, but the final verdict is {final.verdict.value}.", *reasons, RERUN]
     else:
         result, code, awaits = ("recovered" if total.changed else "healthy"), DONE, _awaited(run, final, missing)
-        answer = [*count, *awaits, *_already_restored(run)]
+        answer = [*count, *awaits, *_remarks(run)]
         if not total.changed:
             answer += [UNCHANGED if awaits else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
     if final is not None and (unfenced := _unfenced_warning(run, final)):
@@ -181,7 +181,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         result=result,
         exit=code,
         verdict=first.verdict.value if first else "",
-        survivor=first.survivor if first and not restore_of(run) else "",
+        survivor=procedure.survivor,
         healthy=healthy,
         missing=missing,
         writable_at=total.writable_at,
@@ -213,9 +213,9 @@ def _unsuccessful(
     if failed and run.checks_readiness:
         return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:
-        why = "The snapshot cannot be restored." if run.snapshot_problems else "It is not safe to continue."
+        why = next(filter(None, (one.explain_refusal() for one in Procedures(run).all)), "It is not safe to continue.")
         return "refused", REFUSED, [why, UNCHANGED]
-    if failed and run.mode == "recovery" and not total.blocked and count:
+    if failed and Procedures(run).leading.must_end_serving and not total.blocked and count:
         return "failed", FAILED, [*count, "A step failed, and the other steps continued.", fix]
     if failed:
         return "failed", FAILED, ["A step failed, and the run did not finish.", fix]
@@ -242,32 +242,21 @@ def _dry_run(run: Run, total: Tally) -> str:
     if run.mode == "preconditions":
         return "Every precondition is met now, or will be met by an earlier step."
     hosts = {change.host for change in total.simulated}
-    noun = "restore" if restore_of(run) else "recovery"
+    noun = Procedures(run).leading.terms.noun
     return f"A {noun} would apply {plural(len(total.simulated), 'change')} on {plural(len(hosts), 'host')}."
-
-
-def _aborted(run: Run) -> list[str]:
-    plan = run.rollback_plan
-    if not plan.hosts:
-        return ["There is nothing to roll back.", UNCHANGED, *plan.left]
-    backups = f"{run.inventory.backup.directory}/etcd-*-{plan.recovery}"
-    but = ", except for what site steps changed" if run.inventory.steps else ""
-    return [f"Every host is back in its original state{but}.", f"The backups stay on the hosts: {backups}", *plan.left]
 
 
 def _unfenced_warning(run: Run, final: Diagnosis) -> list[str]:
     """Return a warning about removed members that came back during the recovery, too late to be fenced."""
     late = [name for name in final.unfenced if name not in run.reached]
-    if not late or run.mode != "recovery":
+    if not late or not Procedures(run).leading.must_end_serving:
         return []
     advice = ["Run the same command again at once. It starts by fencing."] if final.may_continue else final.advice
     return [f"Back with old data and NOT FENCED: {_short_names(late, run)}.", *advice]
 
 
-def _already_restored(run: Run) -> list[str]:
-    """Return why --restore has no effect, if the cluster already comes from its snapshot."""
-    is_restored = run.current_diagnosis.is_already_restored
-    return ["The cluster was already restored from this snapshot, so it is not restored again."] if is_restored else []
+def _remarks(run: Run) -> list[str]:
+    return [line for procedure in Procedures(run).all for line in procedure.remarks()]
 
 
 def _empty_store_warning(diagnosis: Diagnosis | None) -> list[str]:

@@ -48,6 +48,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import PendingRead
 from requorum.plugin import controller, options, untested_version
 from requorum.problems import Problem
+from requorum.procedures import inspection
 from requorum.plugin.state import run_of
 from requorum.diagnosis.rollback import RollbackPlan
 
@@ -81,12 +82,13 @@ def fake_survey(run, breaking=""):
     while faults.get("survey") == "wait" and not (HERE / "go").exists() and time.monotonic() < end:
         time.sleep(0.01)
     PENDING.clear()
-    if run.mode == "abort" and undo != "nothing":
-        run.rollback_plan = RollbackPlan(
+    if run.mode == "abort":
+        plan = RollbackPlan(
             "r1", "a", "ada@desk", ("a", "b"), ("a: etcd is started", "b: the fence is lifted"),
             (Problem("abort-too-late", "", "The point of no return has passed.", "Finish the recovery instead."),)
             if undo == "problem" else (),
         )
+        run.diagnosis = replace(run.diagnosis, rollback=RollbackPlan() if undo == "nothing" else plan)
 
 
 if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):
@@ -95,7 +97,7 @@ if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):
     controller.untested_version_note = untested_version.untested_version_note = lambda run: note(hosts)
 
 Run.pending_hosts = lambda run: dict(PENDING)
-Run.inspect_hosts = fake_survey
+inspection.examine = fake_survey
 Cluster.diagnose_again = lambda cluster: replace(
     cluster.diagnosis, verdict=Verdict.HEALTHY, members=("a", "b", "c")
 )

@@ -136,7 +136,7 @@ def test_a_change_while_the_prompt_waits_is_refused(project: Project) -> None:
         conftest.write(
             "from requorum.plugin.output import confirm\nconfirm.FRESH_SECONDS = 0\n"
             "def timed_survey(run, breaking=''):\n    fake_survey(run)\n    run.surveyed_at = time.monotonic()\n"
-            "Run.inspect_hosts = timed_survey\n"
+            "inspection.examine = timed_survey\n"
         )
     with project.at_prompt(f"--plan-file={plan}") as (started, type_in):
         edit(project.folder / "runbook/test_1_all.py", "run_phases(30,", "run_phases(300,")

@@ -28,14 +28,14 @@ def kubernetes_survey(run, breaking=""):
     if run.diagnosis.verdict is Verdict.HEALTHY:
         run.diagnosis = replace(run.diagnosis, members=("a", "b", "c"), others=(), joiners=())
     if run.mode == "plan":
-        run._make_model()
+        run.make_model()
 
 
 def never_connect(remote):
     raise SystemExit("a made-up host was contacted")
 
 
-Run.inspect_hosts, Remote._connected = kubernetes_survey, never_connect
+inspection.examine, Remote._connected = kubernetes_survey, never_connect
 Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)  # no earlier snapshots, and no full disk
 
 

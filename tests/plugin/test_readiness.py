@@ -18,7 +18,7 @@ def healthy_survey(run, breaking=""):
     run.diagnosis = replace(run.diagnosis, members=("a", "b", "c"), others=(), joiners=())
 
 
-Run.inspect_hosts = healthy_survey
+inspection.examine = healthy_survey
 """
 
 STEPS = """

@@ -30,6 +30,7 @@ from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.restore.records import without_empty_bootstraps
 from requorum.diagnosis.restore.rules import Decision, decide_restore
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict import evidence, rules
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.verdict.lineage import find_stale_members
@@ -52,7 +53,7 @@ from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Restore
+from requorum.facts.marker import DatabaseBump, RepairWork, Restore
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -129,13 +130,19 @@ class Diagnosis:
     """Those of `other_cluster` that an abort must not start, because their leader would reach a running original,
     or because they would serve an empty Kubernetes cluster."""
     restore: Restore | None = None
-    """Under RESTORE, the restore to carry out. `Run.marker.restore` has it with its token and bump."""
+    """Under RESTORE, the restore to carry out."""
     bump: Bump | None = None
-    """Whether the revision is bumped after the forced start; None if the recovery forces no member."""
+    """Whether the revision is bumped; None unless the run restores a snapshot or forces a member."""
     bump_record: DatabaseBump | Restore | None = None
     """The value of `Marker.any_bump`."""
     is_already_restored: bool = False
     """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
+    snapshot: Snapshot | None = None
+    """What `--restore` names; None without that option, or if it is unusable."""
+    rollback: RollbackPlan | None = None
+    """What an abort will do; None in any other run."""
+    repairs: tuple[RepairWork, ...] = ()
+    """The repairs that the run makes or rolls back."""
 
     @property
     def acts(self) -> bool:

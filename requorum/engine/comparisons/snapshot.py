@@ -29,12 +29,12 @@ def compare_with_snapshot(cluster: Cluster, hosts: Sequence[str]) -> Findings:
         A problem for each member that differs, and notes for the report. Raises RemoteError.
     """
     run, restore = cluster.run, cluster.marker.restore
-    if run.snapshot is None:
+    if (snapshot := cluster.diagnosis.snapshot) is None:
         raise RuntimeError("this run has no snapshot")
     remotes = {name: run.remotes[name] for name in hosts}
     hashing = {name for name in hosts if run.reached[name].supports_hash}
     try:
-        return compare_members(run.snapshot, restore.bump if restore else 0, remotes, hashing)
+        return compare_members(snapshot, restore.bump if restore else 0, remotes, hashing)
     except SnapshotError as error:
         return [error.problem], []
 

@@ -31,10 +31,10 @@ class Restoration:
 
     def __init__(self, cluster: Cluster) -> None:
         """Raise MissingFactError unless the run restores a snapshot."""
-        if cluster.marker.restore is None or cluster.run.snapshot is None:
+        if cluster.marker.restore is None or cluster.diagnosis.snapshot is None:
             raise MissingFactError("control node", "a snapshot to restore", "none")
         self._cluster = cluster
-        self.settings, self.snapshot = cluster.marker.restore, cluster.run.snapshot
+        self.settings, self.snapshot = cluster.marker.restore, cluster.diagnosis.snapshot
         self.members = [cluster.member(name) for name in cluster.diagnosis.members]
         is_unfenced = not set(cluster.diagnosis.members) <= set(cluster.diagnosis.others)
         self.is_started = is_unfenced or bool(started_hosts(cluster.reached))

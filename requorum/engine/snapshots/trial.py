@@ -49,10 +49,10 @@ def distribute_snapshot(run: Run) -> tuple[list[Problem], list[str]]:
     Returns:
         The problems, and notes for the report.
     """
-    if run.snapshot is None:
+    if (snapshot := run.current_diagnosis.snapshot) is None:
         raise RuntimeError("this run has no snapshot")
     hosts = [facts for name in run.hosts(Role.RESTORED) if not has_restored_data(facts := run.reached[name])]
-    return _Distribution(run, run.snapshot, hosts).carry_out()
+    return _Distribution(run, snapshot, hosts).carry_out()
 
 
 def _trial_hosts(hosts: Iterable[HostFacts], origin: str) -> set[str]:
@@ -127,7 +127,7 @@ class _Distribution:
         if facts.name not in self.tried:
             return []
         with sandbox_programs(self.run.remotes[facts.name], facts) as (current, adapt):
-            bump = self.run.restore_bump
+            bump = self.run.bump
             problems = check_restore_tool(current, bumps=bool(bump and bump.amount))
             return check_not_newer(self.snapshot, [current]) or problems or self._try(current, adapt)
 

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
 from shlex import quote
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
@@ -136,7 +136,7 @@ class Surveyor:
     remotes: Mapping[str, Remote]
     backup_directory: str
     """The directory whose free space is measured for backups."""
-    platforms: Sequence[Platform] = ()
+    platforms: Sequence[Platform[Any]] = ()
     lost: frozenset[str] = frozenset()
     """The hosts that are declared lost. If one was reprovisioned, it counts as unreachable."""
     leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
@@ -382,7 +382,7 @@ class ClientHostSurveyor:
     """Reads the facts of the client-only hosts."""
 
     remotes: Mapping[str, Remote]
-    platforms: Sequence[Platform] = ()
+    platforms: Sequence[Platform[Any]] = ()
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
 
     def pending(self) -> dict[str, PendingRead]:
@@ -430,11 +430,11 @@ def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:
     return [one for name in names for one in (clients if name == "clients" else [name])]
 
 
-def _client_commands(platforms: Sequence[Platform], host: str, *, again: bool) -> dict[str, str]:
+def _client_commands(platforms: Sequence[Platform[Any]], host: str, *, again: bool) -> dict[str, str]:
     return {platform.name: command for platform in platforms if (command := platform.command(host, again=again))}
 
 
-def _quick_facts(platforms: Sequence[Platform]) -> frozenset[str]:
+def _quick_facts(platforms: Sequence[Platform[Any]]) -> frozenset[str]:
     return frozenset({*QUICK_FACTS, *(platform.name for platform in platforms if platform.is_quick)})
 
 
@@ -496,7 +496,7 @@ def _own_urls(facts: HostFacts) -> set[str]:
 def _parse_host(
     name: str,
     outputs: Mapping[str, Output],
-    platforms: Sequence[Platform],
+    platforms: Sequence[Platform[Any]],
     source: ConfigSource,
     known: HostFacts | None = None,
 ) -> HostFacts:
@@ -569,7 +569,7 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
 
 
 def _parse_clients(
-    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform], known: Mapping[str, ClientState]
+    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform[Any]], known: Mapping[str, ClientState]
 ) -> dict[str, ClientState]:
     """Return the clients on a host. Those that the batch did not include are taken from `known`."""
     clients = dict(known)

@@ -17,7 +17,7 @@ from requorum.platforms.ansible.reader import read
 from requorum.problems import Problem
 
 
-class AnsiblePlatform(Platform):
+class AnsiblePlatform(Platform[Run]):
     """A file on the control node. It has no state on the hosts and nothing to restart."""
 
     name: ClassVar[str] = STATE_KEY

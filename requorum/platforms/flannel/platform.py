@@ -14,7 +14,7 @@ from requorum.platforms.flannel import operations
 from requorum.platforms.flannel.facts import COMMAND, RESTART, SUBNET, Flannel, flannel_of, parse
 
 
-class FlannelPlatform(Platform):
+class FlannelPlatform(Platform[Run]):
     """Flannel needs no entry in the inventory: every host is checked for it."""
 
     name: ClassVar[str] = Flannel.name

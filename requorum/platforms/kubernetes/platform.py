@@ -33,7 +33,7 @@ _KUBEADM_CONFIG = (
 
 
 @dataclass(frozen=True)
-class KubernetesPlatform(Platform):
+class KubernetesPlatform(Platform[Run]):
     """The API servers that use their own host's member, and those on the hosts under `masters`."""
 
     name: ClassVar[str] = ControlPlaneHost.name

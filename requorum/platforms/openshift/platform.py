@@ -23,7 +23,7 @@ from requorum.remote import Output
 
 
 @dataclass(frozen=True)
-class OpenShiftPlatform(Platform):
+class OpenShiftPlatform(Platform[Run]):
     """The masters that the inventory lists."""
 
     name: ClassVar[str] = Master.name

@@ -5,40 +5,37 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from requorum.audit.records import Ended, PlannedStep
+from requorum.audit.terms import RECOVERY, Terms
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
 from requorum.plugin.output.layout import labelled, sentence, unique
 from requorum.plugin.output.readiness import Readiness
-from requorum.plugin.output.restore import contents, restore_of
 from requorum.plugin.output.terminal import display_name
 from requorum.problems import Problem
+from requorum.procedures.registry import Procedures
 
 _DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 
 
-def outcome_line(ended: Ended, answer: str, *, is_restore: bool = False) -> tuple[str, str]:
+def outcome_line(ended: Ended, answer: str, terms: Terms = RECOVERY) -> tuple[str, str]:
     """Return the start of the last block and its tone."""
     name = "SKIPPED" if ended.exit == NONE_CHOSEN else _DRY_RUN_OUTCOMES.get(ended.result, ended.result.upper())
-    if is_restore and ended.result == "recovered":
-        name = "RESTORED"
+    if ended.result == "recovered":
+        name = terms.done
     return labelled(name, answer), "passed" if ended.exit == DONE else "failed"
 
 
 def blocking_problems(run: Run) -> tuple[Problem, ...]:
     """Return the problems that keep this run from acting."""
-    if run.mode == "abort":
-        return run.rollback_plan.problems
-    return () if run.diagnosis is None or run.diagnosis.may_continue else run.diagnosis.problems
+    refusal = Procedures(run).leading.refusal
+    return refusal.problems if refusal else ()
 
 
 def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
     """Return the blocking problems and their advice, except for what a failure block has shown."""
-    advice: Sequence[str] = ()
-    if run.mode == "abort":
-        advice = run.rollback_plan.advice
-    elif run.diagnosis is not None and not run.diagnosis.may_continue:
-        advice = run.diagnosis.advice
+    refusal = Procedures(run).leading.refusal
+    advice: Sequence[str] = refusal.advice if refusal else ()
     problems = [f"[{p.code}] {p.headline}" for p in blocking_problems(run) if not is_shown(p.headline)]
     shown = {f"{p.host}: {p.remedy}" for p in blocking_problems(run) if p.remedy and is_shown(p.remedy)}
     advice = [message for message in unique(advice) if message not in shown and not is_shown(message)]
@@ -84,18 +81,18 @@ def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:
     """Return the verdict, the survivor or snapshot, the members' health and the tasks that are left to the operator."""
     if not ended.verdict:
         return []
-    acted = run.changes and run.acts
+    procedures, acted = Procedures(run), run.changes and run.acts
     lines = [labelled("verdict", f"{ended.verdict} (at the start)" if acted else ended.verdict)]
     if ended.survivor and run.acts:
         lines.append(labelled("survivor", ended.survivor))
-    if ended.result == "recovered" and (restore := restore_of(run)):
-        what = contents(run.snapshot) if run.snapshot else f"Revision {restore.revision}"
-        lines.append(labelled("snapshot", f"  {run.snapshot.label if run.snapshot else restore.source}", f"{what}."))
+    if ended.result == "recovered":
+        lines += [labelled(*item) for one in procedures.active for item in one.results()]
     if ended.result == "recovered" and (bump := run.bump) and bump.result not in ended.by_hand:
         lines.append(labelled("revision", bump.result.partition("\n")[0]))  # the rest is a manual task
     diagnosis = run.current_diagnosis
     is_summarized = run.acts and run.mode in ("recovery", "plan")
-    if diagnosis.loss and (run.acts or diagnosis.verdict is Verdict.LOST) and not is_summarized and run.mode != "abort":
+    is_at_risk = (run.acts or diagnosis.verdict is Verdict.LOST) and not procedures.leading.terms.is_rollback
+    if diagnosis.loss and is_at_risk and not is_summarized:
         lines.append(labelled("data loss", diagnosis.loss))
     if members := _members(ended, final):
         lines.append(labelled("members", members))

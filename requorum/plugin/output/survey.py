@@ -13,9 +13,9 @@ from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import has_restored_data
 from requorum.plugin.output.layout import flatten, labelled, table
-from requorum.plugin.output.restore import describe_snapshot, restore_of
 from requorum.plugin.output.screen import Write
 from requorum.problems import Problem
+from requorum.procedures.registry import Procedures
 
 FIRST_REPORT_SECONDS, REPORT_SECONDS = 2.0, 5.0
 """When a slow survey first says what it is waiting for, and how often after that."""
@@ -81,31 +81,14 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = ()) -> list[tuple
     diagnosis = run.current_diagnosis
     postponed = [flatten(problem.headline) for problem in shown_later]
     evidence = [line for line in diagnosis.proof if not any(flatten(line) in headline for headline in postponed)]
-    is_refused_restore = bool(run.restore) and diagnosis.verdict is Verdict.UNPROVEN
-    meaning = (
-        "It could not be established that a restore is safe." if is_refused_restore else _MEANINGS[diagnosis.verdict]
-    )
+    procedures = Procedures(run).all
+    meaning = next(filter(None, (one.explain_verdict() for one in procedures)), _MEANINGS[diagnosis.verdict])
     if diagnosis.rejoined and diagnosis.verdict is Verdict.LOST:
         meaning = "Quorum was lost, and has returned only through a member that lost its data."
     heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", meaning)
     parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
-    if run.snapshot:
-        parts.append((f"\n{describe_snapshot(run.snapshot)}", ""))
+    parts += [(f"\n{labelled(*item)}", "") for one in procedures for item in one.inputs()]
     return [*parts, (f"\n{labelled('evidence', *evidence)}", "")] if evidence else parts
-
-
-def describe_abort(run: Run) -> str:
-    """Return which recovery `--abort` found, and what it would do on each host."""
-    plan = run.rollback_plan
-    if plan.hosts and (restore := restore_of(run)):
-        heading = f"Recovery {plan.recovery} was started by {plan.operator}. It restores {restore.source}."
-    elif plan.hosts:
-        heading = f"Recovery {plan.recovery} was started by {plan.operator}. Its survivor is {plan.survivor}."
-    elif plan.problems:
-        heading = "No reachable host has a recovery marker."
-    else:
-        heading = "No host has a recovery marker."
-    return labelled("abort", heading, *(() if plan.problems else plan.actions))
 
 
 def members_table(run: Run) -> str:

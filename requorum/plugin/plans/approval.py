@@ -26,6 +26,7 @@ from requorum.plugin.plans import differences as plan_differences
 from requorum.plugin.plans.basis import basis_of, placeholders_of, simulated_changes
 from requorum.plugin.plans.simulation import SimulationError, simulate
 from requorum.plugin.site.collection import SiteCollection
+from requorum.procedures.registry import Procedures
 
 _WITHOUT = "To go on without an approved plan, omit --plan-file."
 
@@ -86,7 +87,7 @@ class Approval:
     def require(self, sites: SiteCollection | None) -> None:
         """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""
         run, approved, is_first = self._run, self._approved, self._checked_survey is None
-        if run.mode != "recovery" or self._checked_survey == run.surveyed_at:
+        if not Procedures(run).leading.must_end_serving or self._checked_survey == run.surveyed_at:
             return
         self._checked_survey, in_force = run.surveyed_at, plan_in_force(run)
         if approved is None:

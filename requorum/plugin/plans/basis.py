@@ -14,11 +14,10 @@ from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
-from requorum.plugin.output.restore import restore_of
 from requorum.plugin.site.collection import SiteCollection
+from requorum.procedures.registry import Procedures
 
-SURVIVOR, MEMBER, FENCED, REJOINS, STALE = "survivor", "member", "fenced", "rejoins", "stale data"
-RESTORED = "restored"
+MEMBER, FENCED, REJOINS, STALE = "member", "fenced", "rejoins", "stale data"
 """Roles in a plan file."""
 
 
@@ -28,10 +27,10 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
     survivor = run.reached.get(diagnosis.survivor)
     is_forced = diagnosis.verdict is Verdict.LOST
     last = survivor.data.last if is_forced and survivor and survivor.data else None
-    restore = restore_of(run)
+    procedure = Procedures(run).leading
     return Basis(
         verdict=diagnosis.verdict.value,
-        survivor="" if restore else diagnosis.survivor,
+        survivor=procedure.survivor,
         data_loss=_stable_loss(diagnosis.loss),
         roles={name: _roles_of(name, run) for name in run.inventory.all_names},
         cluster_id=_cluster_id(survivor) if survivor else "",
@@ -40,15 +39,14 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
         last_wal_index=last[1] if last else 0,
         finished_recoveries=[*_final_snapshots(run, survivor.name), *_restore_record(survivor)] if survivor else [],
         site_files=_site_files(sites),
-        snapshot=restore.snapshot if restore else "",
+        snapshot=procedure.snapshot_hash,
     )
 
 
 def _roles_of(name: str, run: Run) -> list[str]:
-    diagnosis, restore = run.current_diagnosis, restore_of(run)
+    diagnosis = run.current_diagnosis
     hosts: dict[str, Iterable[str]] = {
-        SURVIVOR: () if restore else (diagnosis.survivor,),
-        RESTORED: restore.hosts if restore else (),
+        **{role: names for one in Procedures(run).active for role, names in one.plan_roles().items()},
         MEMBER: diagnosis.members,
         STALE: diagnosis.stale_members,
         FENCED: diagnosis.others,
@@ -104,16 +102,8 @@ def placeholders_of(run: Run) -> tuple[tuple[str, str], ...]:
     if inventory.ansible_inventory:
         file = inventory.ansible_inventory
         paths |= dict.fromkeys((str(file), str(file.resolve())), "<Ansible inventory>")
-    return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *_new_identity(run), (run.recovery, RECOVERY))
-
-
-def _new_identity(run: Run) -> list[tuple[str, str]]:
-    """Return the placeholders for the random token of a restore, and for the IDs that follow from it."""
-    restore = restore_of(run)
-    if restore is None or not restore.token:
-        return []
-    members = ((f"{number:x}", f"<member ID of {host}>") for host, number in restore.member_ids.items())
-    return [(restore.token, "<token>"), (f"{restore.cluster_id:x}", "<cluster ID>"), *members]
+    own = Procedures(run).leading.placeholders()
+    return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *own, (run.recovery, RECOVERY))
 
 
 def simulated_changes(records: Iterable[Record], placeholders: Sequence[tuple[str, str]]) -> list[PlannedChange]:

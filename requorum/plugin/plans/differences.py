@@ -11,7 +11,9 @@ from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.plugin.output.terminal import display_name
-from requorum.plugin.plans.basis import FENCED, REJOINS, RESTORED, STALE
+from requorum.plugin.plans.basis import FENCED, REJOINS, STALE
+from requorum.procedures.repair import REPAIR_ROLE
+from requorum.procedures.restore import RESTORED
 
 _BEFORE_MARKER = "test_fence_stale_member["
 """The one step that changes a host before the marker is written. If it was interrupted, less of it is left to do."""
@@ -57,7 +59,8 @@ def on_resume(planned: Basis, now: Basis) -> list[str]:
     for host, roles in now.roles.items():
         before = set(planned.roles.get(host, ()))
         is_taken_out = bool({FENCED, STALE} & set(roles)) and not {FENCED, STALE, REJOINS} & before
-        if is_taken_out or (REJOINS in roles and REJOINS not in before) or host not in planned.roles:
+        has_new_work = any(role == REJOINS or role.startswith(REPAIR_ROLE) for role in set(roles) - before)
+        if is_taken_out or has_new_work or host not in planned.roles:
             lines += _changed(f"The role of {host}", _roles(planned, host), _roles(now, host))
     if not was_to_force:
         kept = {line.partition(" ")[0] for line in planned.members} - set(planned.removals)

@@ -9,13 +9,14 @@ from requorum.engine.run import Run
 from requorum.engine.survey.coverage import missing_quorum, unreadable_hosts
 from requorum.plugin.scheduling import readiness
 from requorum.plugin.steps.step import Step
+from requorum.procedures.registry import Procedures
 
 
 def targets(run: Run, step: Step) -> list[object]:
     """Return the parameters of a step's `target` fixture: host names, some of them marked as skipped."""
     if run.checks_readiness:
         return [*readiness.hosts(run, step)]
-    applies = not step.when if run.mode == "abort" else run.current_diagnosis.verdict in step.when
+    applies = Procedures(run).leading.selects(step.when)
     if run.mode != "checks":
         return [*run.hosts(step.on)] if applies and (run.acts or step.on == Role.CONTROL_NODE) else []
     reason = missing_quorum(run, step.when)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from requorum.engine.run import Run
 from requorum.plugin.steps.step import Step
+from requorum.procedures.registry import Procedures
 
 _STATE_KEY = "site steps"
 """The key of the site's steps in `Run.local_state`."""
@@ -23,5 +24,5 @@ def applicable(run: Run) -> list[Step]:
 
 
 def _applies(step: Step, run: Run) -> bool:
-    is_due = not step.when if run.mode == "abort" else run.current_diagnosis.verdict in step.when
+    is_due = Procedures(run).leading.selects(step.when)
     return is_due and bool(not step.on or run.hosts(step.on))

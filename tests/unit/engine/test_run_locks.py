@@ -18,6 +18,7 @@ from requorum.facts.marker import PATH, marker_test
 from requorum.platforms.registry import platforms_for
 from requorum.plugin.controller import refuse_if_locked
 from requorum.problems import Problem
+from requorum.procedures import inspection
 from requorum.remote.lock import FREE, HostLock
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell
@@ -131,7 +132,7 @@ def test_verdict_is_journaled_with_its_problem_codes(tmp_path: Path) -> None:
     problems = tuple(Problem("not-root", name(n), "Not root.") for n in (0, 1))
     run.diagnosis = Diagnosis(Verdict.HEALTHY, (), problems=problems, never_written=True)
     run.begin()
-    run.record_verdict()
+    inspection.record_verdict(run)
     [verdict] = [entry.record for entry in run.journal.entries() if isinstance(entry.record, VerdictGiven)]
     assert (verdict.codes, verdict.never_written) == (("not-root",), True)
 

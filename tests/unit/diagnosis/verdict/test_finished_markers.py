@@ -15,6 +15,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.marker import marker_for
 from requorum.problems import Problem
+from requorum.procedures import inspection
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -64,7 +65,7 @@ def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tup
         )
     )
     run.surveyor = OfflineSurveyor(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
-    run.inspect_hosts()
+    inspection.examine(run)
     return run
 
 

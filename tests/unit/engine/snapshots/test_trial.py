@@ -66,8 +66,8 @@ def distribute(hosts: list[FakeHost], mode: str = "recovery") -> tuple[list[tupl
     reached[name(2)] = replace(reached[name(2)], machine=machine(2, etcd_version="3.4.30"))
     run = SimpleNamespace(
         mode=mode,
-        restore_bump=None,
-        snapshot=snapshot,
+        bump=None,
+        current_diagnosis=SimpleNamespace(snapshot=snapshot),
         reached=reached,
         remotes={host.name: host for host in hosts},
         hosts=lambda role: tuple(reached),

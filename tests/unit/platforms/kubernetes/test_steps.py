@@ -67,7 +67,7 @@ class Plan:
         lost: tuple[int, ...] = (),
     ) -> None:
         self.run: Run = run_on(folder, survey(*hosts), client_hosts or {}, lost=lost)
-        self.run._make_model()
+        self.run.make_model()
         self.plane, self.verdict = ControlPlane(self.run), self.run.current_diagnosis.verdict
 
     def apply(self, changes: list[Change]) -> list[str]:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.records import VerdictGiven
-from requorum.diagnosis.rollback import member_lines, plan_rollback
+from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
@@ -25,6 +25,7 @@ from requorum.platforms.registry import platforms_for
 from requorum.plugin.output import confirm
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
+from requorum.procedures import inspection
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (
     THREE,
@@ -97,15 +98,19 @@ class FakeRun(Run):
     later: tuple[HostFacts | UnreachableHost, ...]
     surveys = 0
 
-    def inspect_hosts(self, breaking: str = "") -> None:
+    def examine(self, breaking: str = "") -> None:
         self.surveys += 1
         self.set_survey(*self.later)
 
     def set_survey(self, *hosts: HostFacts | UnreachableHost) -> None:
         self.survey = survey(*hosts)
         self.diagnosis = diagnose(self.inventory, self.survey)
-        self.rollback_plan = plan_rollback(self.inventory, self.survey)
-        self.recovery = max((m.recovery for m in self._markers()), default=self.name)
+        self.adopt_recovery()
+
+
+@pytest.fixture(autouse=True)
+def _fake_surveys(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(inspection, "examine", FakeRun.examine)
 
 
 def confirmed_run(

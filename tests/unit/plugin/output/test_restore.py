@@ -26,10 +26,11 @@ from requorum.plugin.outcome import outcome
 from requorum.plugin.output import confirm, terminal
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
-from requorum.plugin.output.restore import snapshot_record
 from requorum.plugin.output.survey import describe_survey
 from requorum.plugin.plans.basis import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
+from requorum.procedures import inspection
+from requorum.procedures.restore import RestoreProcedure
 from tests.unit.builders import THREE, emptied, healthy, inventory, members, name, survey, unreachable
 
 SNAPSHOT = Snapshot("/b/snapshot.db", 2_500_000, "ab" * 32, revision=7, key_count=1200)
@@ -45,9 +46,10 @@ def restoring(
     **more: Any,
 ) -> Run:
     run = Run("recovery", chosen or inventory(), folder, run_name, "ada@desk", 1, (), recovery=run_name)
-    run.restore, run.snapshot = SNAPSHOT.label, replace(SNAPSHOT, **more)
+    run.options, snapshot = {"restore": SNAPSHOT.label}, replace(SNAPSHOT, **more)
     run.survey = survey(*(hosts or EMPTIED))
-    run.diagnosis = diagnose(run.inventory, run.survey, run.snapshot)
+    found = replace(diagnose(run.inventory, run.survey, snapshot), snapshot=snapshot)
+    run.diagnosis = RestoreProcedure(run).conclude(found)
     return run
 
 
@@ -99,10 +101,11 @@ def test_only_another_snapshot_voids_the_confirmation(
     run = restoring(tmp_path, taken_at=time.time())
     later = replace(SNAPSHOT, taken_at=time.time() - 600, sha256=SNAPSHOT.sha256 if is_same else "cd" * 32)
     monkeypatch.setattr(confirm, "FRESH_SECONDS", -1.0)
-    monkeypatch.setattr(run, "inspect_hosts", lambda _: setattr(run, "snapshot", later))
+    found = replace(run.current_diagnosis, snapshot=later)
+    monkeypatch.setattr(inspection, "examine", lambda *_: setattr(run, "diagnosis", found))
     if is_same:
         resurvey_if_stale(run, "")
-        assert run.snapshot is later
+        assert run.current_diagnosis.snapshot is later
     else:
         with pytest.raises(NotConfirmedError, match="cdcdcd"):
             resurvey_if_stale(run, "")
@@ -117,12 +120,10 @@ def test_the_survey_shows_the_snapshot_and_its_notes(tmp_path: Path) -> None:
 
 def test_a_restore_has_no_survivor_and_a_refused_one_is_no_restore(tmp_path: Path) -> None:
     run = restoring(tmp_path)
-    record, refused = snapshot_record(run), snapshot_record(restoring(tmp_path, *HEALTHY))
-    run.record_verdict()
+    [record], [refused] = (RestoreProcedure(one).records() for one in (run, restoring(tmp_path, *HEALTHY)))
+    inspection.record_verdict(run)
     assert [e.record.survivor for e in run.journal.entries() if isinstance(e.record, VerdictGiven)] == [""]
     assert outcome(run, None, stopped=True).survivor == ""
-    assert record is not None
-    assert refused is not None
     assert (record.is_restore, record.keys, refused.is_restore) == (True, 1200, False)
 
 

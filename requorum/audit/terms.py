@@ -1,0 +1,46 @@
+"""The words for each procedure. They are here because a report is rendered from the journal alone."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """How the terminal and the report word a procedure."""
+
+    noun: str
+    done: str
+    """The headline of a run that has succeeded."""
+    no_return: str = "the member list changed"
+    """The point of no return, as it follows the word "before"."""
+    passed: str = "The member list has changed."
+    not_passed: str = "The member list was not changed."
+    backups: str = ""
+    """What the backups cover, if the procedure makes no copy of the data."""
+    confirmed: str = "recovery"
+    """What the operator is asked to confirm."""
+    is_rollback: bool = False
+
+    def rolled_back(self) -> Terms:
+        """Return the terms for an abort of this procedure."""
+        return replace(self, done="ROLLED BACK", confirmed="abort", is_rollback=True)
+
+
+RECOVERY = Terms("recovery", "RECOVERED")
+RESTORE = Terms(
+    "restore",
+    "RESTORED",
+    no_return="the restored cluster started",
+    passed="The restored cluster has started.",
+    not_passed="The restored cluster was not started.",
+    backups="Of the configuration. Old data is moved aside, not copied.",
+)
+REPAIR = Terms(
+    "repair",
+    "REPAIRED",
+    no_return="its point of no return",
+    passed="A change was made that cannot be undone.",
+    not_passed="No change was made that cannot be undone.",
+    confirmed="repair",
+)

@@ -1,0 +1,40 @@
+"""Record a diagnosis in a marker, so that any control node can resume or abort the work."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from requorum.diagnosis.rollback import member_lines
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
+from requorum.etcd.bump import Reason
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import DatabaseBump, Marker, Restore
+
+
+def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reached: Mapping[str, HostFacts]) -> Marker:
+    """Return the marker that all hosts share. A resumed recovery keeps its original operator, run and member list.
+
+    Args:
+        new: a marker that only identifies this run and its plan.
+        existing: the markers that earlier runs of the recovery have written.
+    """
+    survivor, record = reached.get(found.survivor), found.bump_record
+    if existing:
+        dropped = max(one.way_back for one in existing)
+        dropped = "" if is_rollback_obsolete(dropped, survivor) else dropped
+        marker = replace(existing[0], found=None, way_back=dropped, plan=max(one.plan for one in existing) or new.plan)
+    else:
+        members = member_lines(survivor) if survivor else ()
+        term = survivor.data.last_term if survivor and survivor.data else 0
+        marker = replace(new, members=members, term=term, restore=found.restore if found.bump else None)
+    return replace(
+        marker,
+        survivor=found.survivor,
+        forces=found.verdict is Verdict.LOST or any(one.forces for one in existing),
+        bump=record if isinstance(record, Restore) else None,
+        database_bump=record if isinstance(record, DatabaseBump) else None,
+        lossless=found.bump.reason is Reason.NOTHING_LOST if found.bump else marker.lossless,
+        repairs=found.repairs,
+    )

@@ -1,0 +1,93 @@
+"""The abort: return the hosts to the state in their markers, if the point of no return has not passed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+
+from requorum.audit.terms import Terms
+from requorum.diagnosis.hazards.other_cluster import without_other_cluster
+from requorum.diagnosis.rollback import RollbackPlan, plan_rollback
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.run import Run
+from requorum.procedures.base import Item, Procedure
+
+
+class AbortProcedure(Procedure):
+    """Rolls back the procedure `undone`."""
+
+    def __init__(self, run: Run, undone: Procedure) -> None:
+        super().__init__(run)
+        self._undone = undone
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """Plan the rollback."""
+        if not self.applies():
+            return found
+        run = self.run
+        survey = without_other_cluster(run.inventory, run.survey)
+        return replace(found, rollback=plan_rollback(run.inventory, survey, run.client_hosts))
+
+    def applies(self) -> bool:
+        """Return whether the operator has asked for an abort."""
+        return self.run.mode == "abort"
+
+    def consequences(self) -> Iterable[Item]:
+        """Return nothing, because `listing` has the actions."""
+        return ()
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        """Yield the state in which the cluster will be."""
+        if self.run.inventory.steps:
+            yield "Unchanged", "What site steps changed during the recovery will not be undone."
+        _, state = self._undone.describe_for_abort()
+        yield "", f"The cluster will be in the {state} as before the {self.terms.noun}. The backups will stay."
+
+    @property
+    def terms(self) -> Terms:
+        """The terms of the procedure that is rolled back."""
+        return self._undone.terms.rolled_back()
+
+    def heading(self) -> str:
+        """Refer to the listing."""
+        cluster = self.run.inventory.cluster
+        return f"This run will roll back that {self.terms.noun} of cluster {cluster}, as listed above."
+
+    def listing(self) -> Iterator[Item]:
+        """Yield which recovery was found, and what would be done on each host."""
+        plan = self.run.rollback_plan
+        if plan.hosts:
+            subject, _ = self._undone.describe_for_abort()
+            heading = f"Recovery {plan.recovery} was started by {plan.operator}. {subject}"
+        elif plan.problems:
+            heading = "No reachable host has a recovery marker."
+        else:
+            heading = "No host has a recovery marker."
+        yield "abort", "\n".join((heading, *(() if plan.problems else plan.actions)))
+
+    def exceptions(self) -> Iterable[Item]:
+        """Return what the rollback leaves."""
+        return [("Unchanged", line) for line in self.run.rollback_plan.left]
+
+    @property
+    def survivor(self) -> str:
+        """The survivor of the procedure that is rolled back."""
+        return self._undone.survivor
+
+    @property
+    def refusal(self) -> RollbackPlan:
+        """What prevents the rollback. The verdict does not."""
+        return self.run.rollback_plan
+
+    def selects(self, when: Collection[Verdict]) -> bool:
+        """Select the steps that run under no verdict."""
+        return not when
+
+    def ending(self) -> tuple[str, list[str]]:
+        """Return what was rolled back. The cluster may be without quorum, as it was before."""
+        plan, inventory = self.run.rollback_plan, self.run.inventory
+        if not plan.hosts:
+            return "aborted", ["There is nothing to roll back.", "Nothing was changed.", *plan.left]
+        backups = f"The backups stay on the hosts: {inventory.backup.directory}/etcd-*-{plan.recovery}"
+        but = ", except for what site steps changed" if inventory.steps else ""
+        return "aborted", [f"Every host is back in its original state{but}.", backups, *plan.left]

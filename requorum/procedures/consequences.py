@@ -1,0 +1,170 @@
+"""Describe what the steps that the procedures share will do, for the confirmation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from requorum import invocation
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
+from requorum.diagnosis.verdict.unstarted import describe_unstarted
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.etcd.bump import Bump
+from requorum.procedures.base import Item
+
+_OTHER_CLUSTER = "Discard"
+"""The label of what another cluster contains. Its clients may keep writing."""
+_PROTECTION = "Protect"
+"""The label of what keeps that cluster away from the survivor. It depends on which of them is running at the moment."""
+TAKEN, REVISION = "Taken", "Revision"
+"""The labels of a snapshot's age and of the bump. Their numbers can grow."""
+NOT_BINDING = (_OTHER_CLUSTER, _PROTECTION, TAKEN, REVISION)
+"""The labels of the items that may change without voiding a confirmation."""
+
+
+def membership_changes(run: Run) -> Iterator[Item]:
+    """Yield what may be lost, and which hosts leave and join the cluster."""
+    diagnosis = run.current_diagnosis
+    yield "Data loss", diagnosis.loss
+    if diagnosis.bump and (run.hosts(Role.BUMPED) or not diagnosis.bump.amount):  # not if it has been made already
+        yield REVISION, bump_notice(diagnosis.bump)
+    yield from _about(
+        diagnosis.rejoined,
+        "Rejoined",
+        "It restored the quorum without its data, so clients may have seen writes that are lost. The cluster will be "
+        "stopped for the revision bump, and keeps every write made since. To leave it running, set `bump_revision: false`.",
+    )
+    yield from _other_cluster(diagnosis)
+    yield from _exclusions(run, diagnosis)
+    yield from second_cluster(run)
+    yield from _stale_members(run, diagnosis)
+    yield from host_changes(run)
+
+
+def host_changes(run: Run) -> Iterator[Item]:
+    """Yield what changes on the hosts that end as members."""
+    yield from _moves(run)
+    yield from _joins(run, run.current_diagnosis)
+    yield from _runtime_changes(run)
+
+
+def no_return_notice(what: str, *, has_site_steps: bool) -> str:
+    """Return the paragraph on a point of no return that is still ahead."""
+    undone = f"{invocation.name('abort')} undoes everything{' else' if has_site_steps else ''}"
+    return f"The point of no return is {what}.\nUntil then, {undone}. After that, it cannot."
+
+
+def bump_notice(bump: Bump) -> str:
+    """Return whether the revision will be bumped, and which clients must be restarted if not."""
+    clients = bump.clients_to_restart
+    return f"{bump.announcement}\nAfterwards, restart {clients}." if clients else bump.announcement
+
+
+def second_cluster(run: Run) -> Iterator[Item]:
+    """Yield the warning about unreached hosts that can form the old quorum."""
+    if warning := run.second_cluster_warning():
+        alternative = "\nWith `bump_revision: false` they would instead exit once they reach the survivor."
+        yield "Warning", warning + (alternative if run.marker.bump and run.hosts(Role.BUMPED) else "")
+
+
+def _about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
+    """Return an item that lists hosts and says what will happen to them; nothing if there are no hosts."""
+    return [(label, f"{', '.join(hosts)}. {text}")] if hosts else []
+
+
+def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
+    """Yield what the cluster contains that emptied hosts have bootstrapped, and what will happen to it."""
+    yield from ((_OTHER_CLUSTER, text) for text in diagnosis.other_cluster_contents)
+    yield from _about(
+        diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
+    )
+    if diagnosis.is_survivor_exposed:
+        yield _PROTECTION, f"etcd on {diagnosis.survivor} will be stopped even before that, to protect its data."
+    if diagnosis.stopped_after_abort:
+        yield (
+            _PROTECTION,
+            f"{invocation.name('abort')} will not start the other cluster again. It could harm the survivor or its clients.",
+        )
+
+
+def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+    """Yield the hosts that will be fenced, are unreachable, or will lose their member."""
+    to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
+    yield from _about(to_fence, "Fence", "etcd will stay stopped there, even across reboots, until the host rejoins.")
+    if not to_fence:
+        yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
+    yield from _about(
+        [name for name in run.inventory.host_names if name not in run.reached],
+        "No SSH",
+        "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
+    )
+    yield from unreachable_client_hosts(run)
+    removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
+    yield from _about(removed, "Remove", "These entries will be removed from the member list.")
+    yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
+
+
+def unreachable_client_hosts(run: Run) -> list[Item]:
+    """Return the client-only hosts that this run cannot update."""
+    later = "A later run will update the etcd endpoints there once the host is back."
+    return _about(run.unreachable_client_hosts, "No SSH", later)
+
+
+def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+    """Yield the hosts whose members were removed earlier: those with data of their own, and those without."""
+    emptied = [n for n in diagnosis.stale_members if n in run.reached and is_freshly_bootstrapped(run.reached[n])]
+    with_data = [name for name in diagnosis.stale_members if name not in emptied]
+    for hosts, label, text in (
+        (with_data, "Stale", "Removed earlier, but the old data is still there. Writes found only there will be "
+                             "reported, not merged."),
+        (emptied, "Emptied", "etcd started there by itself and contains no data."),
+    ):  # fmt: skip
+        first = "" if all(_is_fenced(run, name) for name in hosts) else " Fencing will come first."
+        yield from _about(hosts, label, text + first)
+
+
+def _moves(run: Run) -> Iterator[Item]:
+    """Yield the members that will get a new address."""
+    for name in run.hosts(Role.FINAL_MEMBERS):
+        if name in run.reached and (move := run.reached[name].move):
+            edit = " Its settings will be edited." if move.settings else ""
+            yield "Address", f"{name}. Its member will move from {', '.join(move.old)} to {move.new}.{edit}"
+
+
+def _is_fenced(run: Run, name: str) -> bool:
+    return name in run.reached and run.reached[name].fenced
+
+
+def _joins(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+    new = run.hosts(Role.NEW_MEMBERS)
+    yield from _about(new, "Rejoin", "Old data there will be moved aside, never deleted.")
+    listed = [name for name in diagnosis.joiners if name not in new]
+    yield from _about(listed, "Rejoin", "Already in the member list. etcd will start with the data that is there.")
+    for order in run.orders():
+        if not order.problems:
+            issued = f"New certificates ({', '.join(order.kinds)}) will be signed on {order.authority}."
+            yield "Certs", f"{order.host}. {issued} The old ones will be backed up."
+
+
+def _runtime_changes(run: Run) -> Iterator[Item]:
+    """Yield the changes to liveness probes and to what starts at boot."""
+    restore = "Restoring the probe at the end will restart the pod."
+    restarted = run.hosts(Role.PROBED_SURVIVOR)
+    running = [name for name in run.hosts(Role.PROBED_MEMBERS) if run.reached[name].unit.probed]
+    stopped = [n for n in run.hosts(Role.PODS) if run.reached[n].unit.probed and n not in (*running, *restarted)]
+    yield from _about(
+        restarted, "Pods", f"etcd will restart without its liveness probe before its data is copied. {restore}"
+    )
+    yield from _about(stopped, "Pods", f"The liveness probe will be removed while etcd is stopped. {restore}")
+    yield from _about(
+        running,
+        "Pods",
+        "The liveness probe fails unless every member is up. It will be removed before a host joins and restored at the "
+        "end. Each edit will restart the pod, one host at a time.",
+    )
+    staying = [name for name in run.hosts(Role.FINAL_MEMBERS) if name not in run.hosts(Role.JOINERS)]
+    units = {name: run.reached[name].unit for name in staying if name in run.reached}
+    disabled = [name for name, unit in units.items() if unit.file_state == "disabled" and unit.runtime.runs_at_boot]
+    names = ", ".join(sorted({units[name].runtime.short for name in disabled}))
+    yield from _about(disabled, "At boot", f"The unit {names} is disabled there and will be enabled.")

@@ -1,0 +1,124 @@
+"""Survey the cluster, let the procedures diagnose it, and journal the result."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from requorum.audit.records import HostSurveyed, VerdictGiven
+from requorum.diagnosis.client_hosts import add_client_hosts
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.engine.earlier_runs import outline_earlier_runs
+from requorum.engine.run import Run
+from requorum.engine.snapshots.restore_survey import read_users
+from requorum.engine.survey.authentication import LoginCheck
+from requorum.engine.survey.describe import describe_host
+from requorum.engine.survey.observed import is_past_no_return, leader_lost_at, member_state
+from requorum.facts.host import UnreachableHost
+from requorum.procedures.base import Procedure
+from requorum.procedures.registry import Procedures
+
+LOCKED_SECONDS = 10.0
+"""How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
+
+BUSY_SECONDS = 90.0
+"""How long the survey waits for a change that another run is still applying."""
+
+SETTLE_SECONDS = 15.0
+"""How long the survey waits for running members to elect a leader: several election timeouts."""
+
+
+def examine(run: Run, breaking: str = "") -> None:
+    """Survey every host and diagnose the cluster. If the members may be electing a leader, wait for that.
+
+    A run that changes hosts also waits for other runs to stop changing them, because its survey would be out of date.
+    It does not wait for the run named in `breaking`, whose lock it is about to break.
+    """
+    began, procedures = time.monotonic(), Procedures(run).all
+    for procedure in procedures:
+        procedure.prepare()
+    while True:
+        run.inspect_hosts()
+        run.diagnosis = _diagnose(run, procedures)
+        run.surveyed_at = time.monotonic()
+        if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
+            break
+        time.sleep(0.5)
+    users = read_users(run.diagnosis.snapshot) if run.diagnosis.snapshot else None
+    login = LoginCheck(run.inventory.etcd.auth, run.remotes, run.reached, run.diagnosis, users)
+    run.auth_enabled, problems = login.run()
+    run.diagnosis = run.diagnosis.refused(problems, first=True)
+    for platform in run.platforms:
+        if (state := platform.read_local(run)) is not None:
+            run.local_state[platform.name] = state
+        run.diagnosis = platform.amend_diagnosis(run, run.diagnosis)
+    for procedure in procedures:
+        run.diagnosis = procedure.conclude(run.diagnosis)
+    if run.mode == "plan":
+        run.make_model()
+
+
+def _diagnose(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
+    run.adopt_recovery()
+    survey = run.survey
+    for procedure in procedures:
+        survey = procedure.disregard(survey)
+    found = diagnose(run.inventory, survey)
+    for procedure in procedures:
+        found = procedure.diagnose(found)
+    run.adopt_recovery()  # a new restore has dropped the markers of the recovery that it supersedes
+    return add_client_hosts(run.inventory, run.survey, run.client_hosts, found)
+
+
+def _seconds_to_wait(run: Run, breaking: str) -> float:
+    return max(
+        SETTLE_SECONDS if run.current_diagnosis.settling else 0.0,
+        LOCKED_SECONDS if run.changes and run.holders(breaking) else 0.0,
+        BUSY_SECONDS if run.changes and any(facts.lock.busy for facts in run.all_reached.values()) else 0.0,
+    )
+
+
+def record_survey(run: Run) -> None:
+    """Journal the survey, the verdict, the earlier runs of the recovery, and the procedures' own records."""
+    for name, facts in run.all_hosts.items():
+        is_reached = not isinstance(facts, UnreachableHost)
+        run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), member_state(facts)))
+    record_verdict(run)
+    if run.changes:
+        for outline in outline_earlier_runs(run.folder, _continued(run)):
+            run.journal.add(outline)
+    for procedure in Procedures(run).all:
+        for record in procedure.records():
+            run.journal.add(record)
+
+
+def _continued(run: Run) -> dict[str, str]:
+    """Return the recoveries that this run continues, each with its first operator.
+
+    A forced start whose removed hosts rejoin only now counts too, although its recovery marker is gone.
+    """
+    markers = run.own_markers
+    if Procedures(run).leading.must_end_serving and run.current_diagnosis.verdict is Verdict.UNFINISHED:
+        markers += [facts.forced_by for facts in run.reached.values() if facts.forced_by and facts.api.is_healthy]
+    return {marker.recovery: marker.operator for marker in markers}
+
+
+def record_verdict(run: Run) -> None:
+    """Journal the verdict."""
+    found = run.current_diagnosis
+    run.journal.add(
+        VerdictGiven(
+            verdict=found.verdict.value,
+            proof=found.proof,
+            advice=found.advice,
+            survivor="" if found.restore else found.survivor,
+            loss=found.loss,
+            hosts=run.inventory.host_names,
+            recovery=run.recovery,
+            codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
+            never_written=found.never_written,
+            leader_lost_at=leader_lost_at(run.reached.values()),
+            past_no_return=any(one.is_irreversible for one in Procedures(run).repairs)
+            or is_past_no_return(run.reached.get(found.survivor), list(run.reached.values())),
+        )
+    )

@@ -1,0 +1,74 @@
+"""The recovery: keep one member's data, force a new cluster on it if quorum is lost, and let the others rejoin."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+
+from requorum import operations
+from requorum.audit.terms import RECOVERY
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.bump import add_forced_bump
+from requorum.engine.run import Run
+from requorum.engine.survey.observed import is_past_no_return
+from requorum.procedures import consequences
+from requorum.procedures.base import Item, Procedure
+
+
+class RecoveryProcedure(Procedure):
+    """The procedure of every run that is about no restore."""
+
+    terms = RECOVERY
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Keep an approved plan's survivor if the diagnosis chose another only for being the leader now."""
+        chosen, approved = self.run.reached.get(found.survivor), self.run.approved_survivor
+        is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
+        return replace(found, survivor=approved) if is_any_member and approved in found.members else found
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """Decide on the revision bump after a forced start."""
+        return found if found.rollback or found.restore else add_forced_bump(self.run)
+
+    def applies(self) -> bool:
+        """Return True, because there is always a verdict to report."""
+        return True
+
+    def consequences(self) -> Iterator[Item]:
+        """Yield the survivor, and what happens to the other hosts."""
+        if self.run.current_diagnosis.verdict is Verdict.LOST:
+            yield "Survivor", f"{self.survivor}. A new cluster will be forced from its data."
+        else:
+            yield "Survivor", f"{self.survivor}. Membership changes will go through it."
+        yield from consequences.membership_changes(self.run)
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        """Yield the first change of the member list."""
+        yield "", _point_of_no_return(self.run, self.run.current_diagnosis, has_site_steps=has_site_steps)
+
+    def plan_roles(self) -> Mapping[str, Collection[str]]:
+        """Return the survivor."""
+        return {"survivor": (self.survivor,)}
+
+
+def _point_of_no_return(run: Run, diagnosis: Diagnosis, *, has_site_steps: bool) -> str:
+    survivor = run.reached.get(diagnosis.survivor)
+    if is_past_no_return(survivor):
+        return "The point of no return has passed: the member list has changed. This recovery cannot be rolled back."
+    if diagnosis.verdict is Verdict.LOST:
+        what = "forcing the new cluster"
+    elif diagnosis.removals:
+        what = "removing the first member"
+    elif survivor and survivor.api.is_healthy and operations.membership.update_peer_urls(survivor):
+        what = f"correcting the peer URL of {diagnosis.survivor} in the member list"
+    elif (
+        survivor
+        and survivor.api.is_healthy
+        and operations.membership.update_moved_members(survivor, run.reached.values())
+    ):
+        what = "writing the first new address into the member list"
+    elif diagnosis.joiners:
+        what = "adding the first member"
+    else:
+        return "The member list will not change."
+    return consequences.no_return_notice(what, has_site_steps=has_site_steps)

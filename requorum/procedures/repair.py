@@ -1,0 +1,194 @@
+"""The base of the procedures that correct one kind of fault, alone or together with a recovery.
+
+A repair never overrules the diagnosis. It takes its fault out of the survey, and every rule then judges what is left.
+The steps of a recovery write its marker, take the backups and verify the cluster.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import ClassVar
+
+from requorum import invocation
+from requorum.audit.records import ABORT_TOO_LATE, RepairFound
+from requorum.audit.terms import REPAIR
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
+from requorum.facts.marker import RepairWork
+from requorum.problems import Problem
+from requorum.procedures.base import Item, Procedure
+from requorum.procedures.restore import RESTORE_OPTION
+
+REPAIR_ROLE = "repair "
+"""In plan.json, the hosts of a repair have this role, followed by its name."""
+
+
+class Repair(Procedure):
+    """A subclass implements the first group of methods, and is listed in `registry.REPAIRS`."""
+
+    name: ClassVar[str]
+    """One word that identifies the repair in markers, plans and journals. It is a stored format."""
+    title: ClassVar[str]
+    """What it does, such as "Free space"."""
+    no_return: ClassVar[str] = ""
+    """What an abort cannot undo, such as "compacting the history"."""
+    no_return_step: ClassVar[str] = ""
+    """The name of the test function that does so."""
+
+    terms = REPAIR
+
+    @abstractmethod
+    def find(self) -> Collection[str]:
+        """Return the hosts to repair, from `run.reached` and `run.options`. There is no diagnosis yet."""
+
+    @abstractmethod
+    def describe(self) -> str:
+        """Return what will happen on those hosts, for the confirmation. Leave out numbers that keep changing."""
+
+    def details(self) -> Mapping[str, str]:
+        """Return what a resumed run or an abort cannot find out again. The marker keeps the first value of each key."""
+        return {}
+
+    def disregard_fault(self, survey: Survey) -> Survey:
+        """Return the survey without the fault, if the diagnosis would otherwise refuse because of it."""
+        return survey
+
+    def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
+        """Return why the repair must not be made."""
+        return ()
+
+    def is_past_no_return(self) -> bool:
+        """Return whether the facts show that `no_return` may have happened. By default, a marker is taken to show it."""
+        return bool(self.no_return)
+
+    def describe_undo(self) -> str:
+        """Return what the repair's abort steps do on a host; empty if it has none."""
+        return ""
+
+    # What every repair shares
+
+    @classmethod
+    def role(cls, *, once: bool = False) -> LocalRole:
+        """Return the `on=` of a step that runs on the hosts to repair or, with `once`, on the control node."""
+
+        def select(roles: Roles) -> set[str]:
+            hosts = {name for work in roles.diagnosis.repairs if work.name == cls.name for name in work.hosts}
+            if plan := roles.diagnosis.rollback:  # a host without a marker was not changed, or has been rolled back
+                hosts &= set(plan.hosts)
+            return {CONTROL_NODE} if hosts and once else hosts
+
+        select.__name__ = f"{cls.name}_{'once' if once else 'hosts'}"
+        return role(select)
+
+    @property
+    def work(self) -> RepairWork:
+        """The hosts and details, as diagnosed. It has no hosts if the repair does not apply."""
+        found = self.run.diagnosis.repairs if self.run.diagnosis else ()
+        return next((one for one in found if one.name == self.name), RepairWork(self.name, ()))
+
+    @property
+    def is_irreversible(self) -> bool:
+        """An earlier run has begun the repair and passed its point of no return."""
+        return bool(self._recorded()) and self.is_past_no_return()
+
+    @property
+    def is_alone(self) -> bool:
+        """The repair applies, and no new cluster is started."""
+        return self.applies() and not self.run.marker.forces and not self.run.marker.restore
+
+    def _recorded(self) -> list[RepairWork]:
+        return [one for marker in self.run.own_markers for one in marker.repairs if one.name == self.name]
+
+    def _pending(self) -> RepairWork | None:
+        """Return what earlier runs have begun and what is found now. An abort and a restore begin no repair."""
+        run, recorded = self.run, self._recorded()
+        is_restore = run.options.get(RESTORE_OPTION) or any(marker.restore for marker in run.own_markers)
+        may_begin = run.mode != "abort" and not is_restore
+        hosts = set(self.find() if may_begin else ())
+        details = dict(self.details() if hosts else {})
+        for one in recorded:
+            hosts.update(one.hosts)
+            details.update(one.details)
+        hosts -= {host.name for host in run.inventory.etcd.hosts if host.lost and host.name not in run.reached}
+        in_order = tuple(name for name in run.inventory.host_names if name in hosts)
+        return RepairWork(self.name, in_order, tuple(sorted(details.items()))) if in_order else None
+
+    def disregard(self, survey: Survey) -> Survey:
+        """Take the fault out of the survey only if this run is to repair it."""
+        return self.disregard_fault(survey) if self._pending() else survey
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Add the repair as pending work."""
+        if (work := self._pending()) is None:
+            return found
+        return replace(
+            found,
+            verdict=Verdict.UNFINISHED if found.verdict is Verdict.HEALTHY else found.verdict,
+            proof=(*found.proof, f"A repair is pending on {', '.join(work.hosts)}: {self.title}."),
+            repairs=(*found.repairs, work),
+        )
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """Add the obstacles or, in an abort, what is undone and whether that is still possible."""
+        if not self.applies():
+            return found
+        if (plan := found.rollback) is None:
+            summary, remedy = "It is unreachable, and its repair is unfinished.", "Bring the host up, then rerun."
+            away = [name for name in self.work.hosts if name not in self.run.reached]
+            return found.refused(
+                [Problem("host-unreachable", n, summary, remedy) for n in away] or self.obstacles(found)
+            )
+        if self.is_irreversible:
+            remedy = f"Finish the repair:\n  {invocation.command('recovery')}"
+            plan = replace(plan, problems=(*plan.problems, Problem(ABORT_TOO_LATE, "", self._too_late(), remedy)))
+        if undo := self.describe_undo():
+            actions = (*(f"{name}: {undo}" for name in self.work.hosts), *plan.actions)
+            plan = replace(plan, actions=actions, restores_hosts=True)
+        return replace(found, rollback=plan)
+
+    def _too_late(self) -> str:
+        return f"The point of no return, {self.no_return}, has passed. This repair cannot be rolled back."
+
+    def applies(self) -> bool:
+        """Return whether the diagnosis has work for this repair."""
+        return bool(self.work.hosts)
+
+    def records(self) -> Iterator[RepairFound]:
+        """Yield the repair."""
+        if self.applies():
+            yield RepairFound(self.name, self.title, self.work.hosts, self.is_alone, self.no_return_step)
+
+    def explain_verdict(self) -> str:
+        """Return what `unfinished` means if the pending work is a repair."""
+        is_pending = self.is_alone and self.run.current_diagnosis.verdict is Verdict.UNFINISHED
+        return "The cluster needs a repair. No new cluster has to be forced." if is_pending else ""
+
+    def consequences(self) -> Iterator[Item]:
+        """Yield the hosts and what happens to them."""
+        yield "Repair", f"{', '.join(self.work.hosts)}. {self.describe()}"
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        """Yield the repair's own point of no return, if it has one."""
+        if self.is_irreversible:
+            yield "", self._too_late()
+        elif self.no_return:
+            yield "", f"In any case, {invocation.name('abort')} is refused after {self.no_return}."
+
+    def plan_roles(self) -> Mapping[str, Collection[str]]:
+        """Return the hosts to repair."""
+        return {REPAIR_ROLE + self.name: self.work.hosts}
+
+    def results(self) -> Iterator[Item]:
+        """Yield what was repaired."""
+        yield "repaired", f"{self.title}: {', '.join(self.work.hosts)}"
+
+    def heading(self) -> str:
+        """Announce the repair."""
+        return f"This run will repair cluster {self.run.inventory.cluster}."
+
+    def describe_for_abort(self) -> tuple[str, str]:
+        """Name the repair."""
+        return f"It is a repair: {self.title}.", "same state"
