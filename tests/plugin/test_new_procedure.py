@@ -147,7 +147,7 @@ def test_a_repair_alone_is_planned_carried_out_and_reported(project: Project) ->
     assert project.applied == [f"31 {name(1)}", f"32 {name(1)}"]
     report = newest(project, "report.html")
     assert "REPAIRED" in report
-    assert "Step 32 Clear the alarm." in report  # the point of no return
+    assert "Step 32 · Clear the alarm." in report  # the point of no return
     project.run(plan, verdict="healthy", full="2").assert_output(6, f"The role of {name(2)}", "Undo the difference")
 
 
