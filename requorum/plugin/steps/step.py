@@ -96,7 +96,7 @@ def step(
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
-    A shipped step gives `number`, `title`, `on` and `when`. For a site step, docs/guides/extend.md has the defaults.
+    A shipped step gives `number`, `title`, `on` and `when`. For a site step, docs/reference/step-api.md has the defaults.
 
     Args:
         number: its position. A step finishes on all its hosts before the next one starts.
