@@ -1,4 +1,4 @@
-"""Find the expired certificates of an API server."""
+"""Read the certificates of an API server: which have expired, and which names they cover."""
 
 from __future__ import annotations
 
@@ -7,6 +7,9 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+from requorum.facts.certificates import names_in
 
 
 def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:
@@ -23,3 +26,10 @@ def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> 
         expiries.setdefault(path, []).append(leaf.not_valid_after_utc)
     latest = {path: max(times) for path, times in expiries.items()}
     return tuple(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC" for path, end in latest.items() if end < now)
+
+
+def names_of(pem: bytes) -> frozenset[str]:
+    """Return the names in a file's first certificate: its SAN or, failing that, its CN, as Go did in 2018. Raises ValueError."""
+    leaf = x509.load_pem_x509_certificate(pem)
+    common = (str(one.value) for one in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME))
+    return frozenset(name.lower() for name in names_in(leaf) or common)

@@ -3,11 +3,39 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 
 from requorum.changes import Change, ClientChange, EditFile, RemoveFile, WriteFile
+from requorum.changes.base import atomic_copy
 from requorum.diagnosis.endpoints import HostAddresses, host_of_url, text_as_recovery_wrote, text_listing
+from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.clients import ClientState
 from requorum.parsing.diff import merge_edits
+
+
+@dataclass(frozen=True)
+class SaveOriginal(ClientChange):
+    """Save a client's configuration, with its owner and mode, until it lists every member again."""
+
+    client: type[ClientState]
+    source: str
+
+    def describe(self) -> str:
+        """Return the equivalent command."""
+        return f"cp -a {self.source} {self.client.original_path}"
+
+    def test(self) -> str:
+        """Succeed if there is a copy, which is never replaced."""
+        return f"[ -f {self.client.original_path} ]"
+
+    def act(self) -> str:
+        """Copy the file atomically."""
+        return atomic_copy(self.source, self.client.original_path)
+
+    def after(self, facts: Facts) -> Facts:
+        """Return the facts with the saved original."""
+        state = self.client.of(facts)
+        return with_clients(facts, replace(state, original=state.config)) if state and not state.original else facts
 
 
 def text_with_endpoints(

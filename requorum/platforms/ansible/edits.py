@@ -15,11 +15,10 @@ from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
-from requorum.platforms.ansible.facts import AnsibleFile
+from requorum.platforms.ansible.facts import AnsibleFile, Original
 from requorum.platforms.ansible.groups import MalformedError, NotEditableError
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.inventory import Inventory as Ansible
-from requorum.platforms.ansible.original import Original
 
 _NAMES = ("openshift_public_hostname", "openshift_hostname", "etcd_hostname")
 _ADDRESSES = ("ansible_host", "ansible_ssh_host", "etcd_ip", "openshift_ip")

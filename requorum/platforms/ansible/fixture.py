@@ -6,14 +6,22 @@ import hashlib
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.changes import Change
+from requorum.changes import (
+    Change,
+    CopyLocalFile,
+    EditLocalFile,
+    RemoveFile,
+    RemoveUnfinishedLocalFile,
+    WriteFile,
+    WriteLocalCopy,
+)
 from requorum.diagnosis.preflight import certificates
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import UnexpectedOutputError
-from requorum.platforms.ansible import edits, operations, original
-from requorum.platforms.ansible.facts import BY_HAND, AnsibleFile
+from requorum.platforms.ansible import edits
+from requorum.platforms.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record
 from requorum.platforms.ansible.groups import NotEditableError
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.reader import read
@@ -42,7 +50,7 @@ class AnsibleGroup:
         if file is None:
             raise ValueError(f"{run.inventory.path} does not set `ansible_inventory`")
         self._run, self.surveyed = run, file
-        self._record_path = run.folder.parent / original.NAME
+        self._record_path = run.folder.parent / RECORD_NAME
         self.copy = run.backup_folder / "ansible-inventory"
 
     def __repr__(self) -> str:
@@ -68,7 +76,7 @@ class AnsibleGroup:
         file = self.surveyed
         text, record_text = written.get(str(file.path)), written.get(str(self._record_path))
         if record_text is not None:
-            record = original.parse(record_text)
+            record = parse_record(record_text)
             is_new = file.record is None or file.record.sha256 != record.sha256
             saved = written.get(str(self._record_path.parent / record.copy))
             file = replace(file, record=record, original=saved or (file.text if is_new else file.original))
@@ -129,7 +137,8 @@ class AnsibleGroup:
 
     def back_up(self) -> list[Change]:
         """Return the change that backs up the file as this run found it."""
-        return [] if self.manual_reason else operations.back_up(CONTROL_NODE, self.surveyed, self.copy)
+        file = self.surveyed
+        return [] if self.manual_reason else [CopyLocalFile(CONTROL_NODE, str(file.path), str(self.copy), file.sha256)]
 
     def is_backed_up(self) -> bool:
         """Return whether the backup is identical to the surveyed file."""
@@ -156,12 +165,20 @@ class AnsibleGroup:
         file, save_original = edits.with_edits(inventory, current), list[Change]()
         if file.record and file.original != current.original:
             file = replace(file, record=replace(file.record, copy=str(full_copy.relative_to(reports))))
-            save_original = operations.save_original(CONTROL_NODE, file, full_copy)
+            save_original = [WriteLocalCopy(CONTROL_NODE, str(full_copy), file.original, mode="0600")]
         text, first = self._without(file, {*self.leaving, *edits.absent(inventory, file)})
         copy, removed = str(self.copy.relative_to(reports)), edits.outside(inventory, file, text)
         record = edits.original_record(file, self._run.recovery, copy, removed, first)
-        changes = operations.remove_hosts(CONTROL_NODE, file, text, self._record_path, record)
-        return [*save_original, *changes] if changes else []
+        edit = _edit(file, text)
+        # The record comes before the edit, so that an interrupted run can resume.
+        return [*save_original, self._write(record), *edit] if edit else []
+
+    def _write(self, record: Original) -> Change:
+        return WriteFile(CONTROL_NODE, str(self._record_path), record.text(), mode="0600", is_generated=True)
+
+    def _update(self, record: Original) -> Change:
+        """Return the change that writes the record, or deletes it once every host is back in the group."""
+        return self._write(record) if record.out else RemoveFile(CONTROL_NODE, str(self._record_path))
 
     def restore_hosts(self, cluster: Cluster) -> list[Change]:
         """Return the changes that add the hosts of all members back to the group."""
@@ -170,7 +187,7 @@ class AnsibleGroup:
             return []
         text, first = self._without(file, set(run.inventory.host_names) - self._members(cluster))
         record = replace(file.record, out=edits.outside(run.inventory, file, text), first=first)
-        return operations.restore_hosts(CONTROL_NODE, file, text, self._record_path, record)
+        return [*_edit(file, text), self._update(record)]
 
     def still_out(self, cluster: Cluster) -> list[str]:
         """Return the members' hosts that a recovery has removed from the group and not added back."""
@@ -239,7 +256,9 @@ class AnsibleGroup:
             raise self._not_editable(str(error), self._manual_edit_advice(file)) from None
         # Keep the record of hosts that earlier recoveries removed: this abort may be interrupted and repeated.
         before = replace(record, out=record.before, first=record.first_before)
-        return operations.roll_back(CONTROL_NODE, file, text, self._record_path, before)
+        # If no edit is needed, an interrupted one may still have left its temporary file.
+        edit = _edit(file, text) or [RemoveUnfinishedLocalFile(CONTROL_NODE, str(file.path))]
+        return [*edit, self._update(before)] if file.record else edit
 
     # After the recovery, and in the checks
 
@@ -288,3 +307,7 @@ class AnsibleGroup:
         return [
             Problem("ansible-group-differs", "", one, f"Edit the group [{GROUP}] in {self}.") for one in differences
         ]
+
+
+def _edit(file: AnsibleFile, text: str) -> list[Change]:
+    return [] if text == file.text else [EditLocalFile(CONTROL_NODE, str(file.path), text, before=file.text)]

@@ -8,11 +8,9 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.platforms.ansible import original as ansible_original
-from requorum.platforms.ansible.facts import AnsibleFile
+from requorum.platforms.ansible.facts import RECORD_NAME, AnsibleFile, Original, parse_record
 from requorum.platforms.ansible.groups import MalformedError, NotEditableError
 from requorum.platforms.ansible.inventory import VAULT, Inventory
-from requorum.platforms.ansible.original import Original
 
 MAX_BYTES = 4 << 20
 
@@ -55,11 +53,11 @@ def _inspect(path: Path) -> AnsibleFile:
 
 def _read_original(path: Path, runs: Path) -> tuple[Original | None, str]:
     try:
-        kept = ansible_original.parse((runs / ansible_original.NAME).read_text(encoding="utf-8"))
+        kept = parse_record((runs / RECORD_NAME).read_text(encoding="utf-8"))
     except FileNotFoundError:
         return None, ""
     except ValueError as error:
-        raise ValueError(f"{runs / ansible_original.NAME}: {error}") from None
+        raise ValueError(f"{runs / RECORD_NAME}: {error}") from None
     if kept.path != str(path):
         return None, ""
     copy = runs / kept.copy

@@ -14,7 +14,6 @@ from requorum.diagnosis.endpoints import check_endpoints_known
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.roles import Role
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts, ClientHostFacts, with_clients
 from requorum.facts.host import MissingFactError
 from requorum.platforms.base import ClientFixture
@@ -213,13 +212,8 @@ class FlannelHosts(ClientFixture[Flannel]):
         return leases
 
     def _query_survivor(self, prefix: str) -> tuple[str, tuple[Lease, ...]]:
-        survivor = self._cluster.survivor.name
-        result = self._run.remotes[survivor].run(keys_command(prefix), seconds=15)
-        try:
-            return parse_keys(result.stdout)
-        except ValueError as error:
-            advice = f"Check the keys under {prefix} in etcd's v2 store."
-            raise UnexpectedOutputError(survivor, expected="Flannel's keys", found=str(error), advice=advice) from None
+        advice = f"Check the keys under {prefix} in etcd's v2 store."
+        return self._query(self._cluster.survivor.name, keys_command(prefix), parse_keys, "Flannel's keys", advice, 15)
 
 
 def _has_expired(lease: Lease) -> bool:

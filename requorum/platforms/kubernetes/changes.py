@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from requorum.changes.base import ClientChange, atomic_copy
+from requorum.changes.base import ClientChange
 from requorum.changes.files import EditFile
 from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.pod_profile import KUBEADM
 from requorum.parsing.urls import without_credentials
 from requorum.platforms.kubernetes import api, manifest
-from requorum.platforms.kubernetes.components import API, KUBELET, PIDS, manifest_path, parked_path
-from requorum.platforms.kubernetes.facts import ORIGINAL, ControlPlaneHost
+from requorum.platforms.kubernetes.components import KUBELET, PIDS, manifest_path, parked_path
+from requorum.platforms.kubernetes.facts import ControlPlaneHost
 
 _ACTIVE, _PARKED = manifest_path("$name"), parked_path("$name")
 _SYNC = f"sync {KUBEADM.directory} {KUBEADM.parked_directory}"
@@ -127,24 +127,6 @@ systemctl is-active -q {KUBELET} && appears {_NOTICE_SECONDS} && return
     def after(self, facts: Facts) -> Facts:
         state = ControlPlaneHost.of(facts)
         return with_clients(facts, state.started(self.components)) if state else facts
-
-
-@dataclass(frozen=True)
-class SaveOriginal(ClientChange):
-    """Save the API server's parked manifest, with its owner and mode, until it lists every member again."""
-
-    def describe(self) -> str:
-        return f"cp -a {parked_path(API)} {ORIGINAL}"
-
-    def test(self) -> str:
-        return f"[ -f {ORIGINAL} ]"
-
-    def act(self) -> str:
-        return atomic_copy(parked_path(API), ORIGINAL)
-
-    def after(self, facts: Facts) -> Facts:
-        state = ControlPlaneHost.of(facts)
-        return with_clients(facts, replace(state, original=state.config)) if state and not state.original else facts
 
 
 @dataclass(frozen=True)

@@ -31,14 +31,6 @@ def flag_value(text: str, flag: str, default: str = "") -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class ServerList:
-    """The value of `--etcd-servers`."""
-
-    field: str
-    urls: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class ApiManifest:
     """The content of kube-apiserver.yaml and its etcd settings."""
 
@@ -46,11 +38,12 @@ class ApiManifest:
     urls: tuple[str, ...]
     spans: tuple[tuple[int, int], ...]
     """The position of each value of `--etcd-servers`. The API server adds up repeated flags."""
+    field: str = SERVERS
 
     @property
-    def lists(self) -> tuple[ServerList, ...]:
+    def lists(self) -> tuple[ApiManifest, ...]:
         """The one list of endpoints."""
-        return (ServerList(SERVERS, self.urls),)
+        return (self,)
 
     @property
     def prefix(self) -> str:

@@ -8,12 +8,11 @@ from requorum.changes import Change
 from requorum.diagnosis.endpoints import HostAddresses, follows_members
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import MissingFactError
-from requorum.platforms.endpoint_list import text_with_endpoints
+from requorum.platforms.endpoint_list import SaveOriginal, text_with_endpoints
 from requorum.platforms.kubernetes.changes import (
     EditServers,
     ReleaseLeases,
     RestoreManifests,
-    SaveOriginal,
     StartComponents,
     StopComponents,
 )
@@ -49,7 +48,7 @@ def set_endpoints(
         return []
     return [
         StopComponents(facts.name, (API,), GRACE_SECONDS),
-        *([] if state.original else [SaveOriginal(facts.name)]),
+        *([] if state.original else [SaveOriginal(facts.name, type(state), parked_path(API))]),
         EditServers(facts.name, parked_path(API), text, state.config.text),
     ]
 

@@ -1,14 +1,13 @@
-"""Changes on an OpenShift master: saving its original configuration and restarting its processes."""
+"""The change that restarts a process of an OpenShift master."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from requorum.changes.base import ClientChange, atomic_copy
+from requorum.changes.base import ClientChange
 from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.runtime import NODE_UNITS, PODS
 from requorum.facts.shell import is_begun
-from requorum.platforms.openshift import config
 from requorum.platforms.openshift import facts as openshift_facts
 from requorum.platforms.openshift.api import CONTROLLERS_PORT, here, probe
 from requorum.platforms.openshift.facts import Component, Master
@@ -17,26 +16,6 @@ _RESTART_SECONDS = 120
 """Seconds for the restart command. master-restart stops a container (30 s) and waits for it to exit (60 s)."""
 _VERIFY_SECONDS = {"api": 120, "controllers": 60}
 """Seconds for the verification. The API server waits 30 s for etcd at startup, and its next attempt may be delayed."""
-
-
-@dataclass(frozen=True)
-class SaveOriginal(ClientChange):
-    """Save the original master-config.yaml, with its owner and mode, until it lists every member again."""
-
-    def describe(self) -> str:
-        return f"cp -a {config.PATH} {openshift_facts.ORIGINAL}"
-
-    def test(self) -> str:
-        return f"[ -f {openshift_facts.ORIGINAL} ]"
-
-    def act(self) -> str:
-        return atomic_copy(config.PATH, openshift_facts.ORIGINAL)
-
-    def after(self, facts: Facts) -> Facts:
-        master = Master.of(facts)
-        if master is None or master.original:
-            return facts
-        return with_clients(facts, replace(master, original=master.config))
 
 
 @dataclass(frozen=True)

@@ -28,6 +28,8 @@ from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
 
 PATH = "/etc/origin/master/master-config.yaml"
+KUBECONFIG = "/etc/origin/master/admin.kubeconfig"
+"""The administrator's credentials, which Requorum uses for oc."""
 URLS = "etcdClientInfo.urls"
 SERVERS = ("kubernetesMasterConfig.apiServerArguments.etcd-servers", "apiServerArguments.etcd-servers")
 """These override etcdClientInfo.urls. An empty list counts as not set, as it does for the API server."""

@@ -10,6 +10,7 @@ from posixpath import dirname
 from typing import ClassVar, Literal
 
 from requorum.changes.base import Change
+from requorum.facts.certificates import matches_name
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.host import HostFacts, MissingFactError
@@ -17,11 +18,10 @@ from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import PODS
 from requorum.facts.shell import is_begun
 from requorum.parsing import utf8
-from requorum.platforms.certificates import describe_expired
+from requorum.platforms.certificates import describe_expired, names_of
 from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift import serving_certificate
+from requorum.platforms.openshift.config import KUBECONFIG as KUBECONFIG
 from requorum.platforms.openshift.config import MasterConfig
-from requorum.platforms.openshift.paths import KUBECONFIG as KUBECONFIG
 from requorum.platforms.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
 from requorum.remote.recording import filtered, omitted
 
@@ -194,7 +194,7 @@ class Master(ClientState):
         """Return the first of `own_names` that is in the API server's certificate; empty if none is."""
         if not self.serving:
             return facts.machine.hostname
-        return serving_certificate.first_covered(self.own_names(facts), self.serving)
+        return next((one for one in self.own_names(facts) if matches_name(one, self.serving)), "")
 
     def server_url(self, facts: AnyFacts) -> str:
         """Return the URL of this master's own API server, for oc on the same host."""
@@ -251,7 +251,7 @@ def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -
     names = frozenset[str]()
     for pem in (pem for kind, pem, _ in certificates if kind == "serving"):
         try:
-            names = serving_certificate.names_of(base64.b64decode(pem, validate=True))
+            names = names_of(base64.b64decode(pem, validate=True))
         except ValueError:
             missing.append(f"a certificate in the file that servingInfo.certFile of {master_config.PATH} refers to")
     now = datetime.fromtimestamp(next((int(rest) for kind, _, rest in lines if kind == "clock"), 0), timezone.utc)

@@ -9,13 +9,14 @@ from requorum.diagnosis.endpoints import HostAddresses
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import MissingFactError
 from requorum.platforms.endpoint_list import (
+    SaveOriginal,
     edit_config,
     record_pending_restart,
     remove_saved_original,
     restore_client,
     text_with_endpoints,
 )
-from requorum.platforms.openshift.changes import RestartMaster, SaveOriginal
+from requorum.platforms.openshift.changes import RestartMaster
 from requorum.platforms.openshift.config import MasterConfigError
 from requorum.platforms.openshift.facts import COMPONENTS, Component, Master, master_of
 
@@ -42,7 +43,7 @@ def set_endpoints(
     # first, because an abort treats a saved original without pending restarts as "edited and restarted".
     changes = [record_pending_restart(facts.name, master, component, _PENDING_TEXT) for component in COMPONENTS]
     if edit and not master.original:
-        changes.append(SaveOriginal(facts.name))
+        changes.append(SaveOriginal(facts.name, Master, master.path))
     return [ChangeSequence(facts.name, (*changes, *edit))]
 
 

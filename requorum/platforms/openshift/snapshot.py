@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from requorum.changes.backup import SaveSnapshot
 from requorum.changes.base import Change, quote
-from requorum.platforms.openshift.paths import KUBECONFIG
+from requorum.platforms.openshift.config import KUBECONFIG
 from requorum.progress import seconds_for
 
 _NAME = "requorum-snapshot.db"

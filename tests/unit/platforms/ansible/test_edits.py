@@ -10,9 +10,8 @@ import pytest
 
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.platforms.ansible import edits as ansible_edits
-from requorum.platforms.ansible.facts import AnsibleFile
+from requorum.platforms.ansible.facts import AnsibleFile, Original, parse_record
 from requorum.platforms.ansible.inventory import Inventory
-from requorum.platforms.ansible.original import Original, parse
 from tests.unit.builders import emptied, healthy, inventory, member, members, name, names, survey, unreachable
 
 OURS = inventory()
@@ -39,7 +38,7 @@ def test_removing_and_restoring_hosts_gives_the_original() -> None:
     assert ansible_edits.taken_out(OURS, then) == names(1, 2)
     assert ansible_edits.edited(OURS, then, names(2)) == PLAIN.replace("[0:2]", "[0:1]")
     assert ansible_edits.edited(OURS, then, ()) == PLAIN
-    assert parse(noted.text()) == noted
+    assert parse_record(noted.text()) == noted
 
 
 def test_later_edits_by_the_operator_are_kept() -> None:
@@ -199,7 +198,7 @@ def test_a_moved_host_returns_to_its_position() -> None:
     text = ansible_edits.edited(OURS, file(PLAIN), names(0), name(2))
     assert text == SECOND_FIRST
     note = ansible_edits.original_record(file(PLAIN), "r1", "copy", names(0), name(2))
-    assert (note.first, note.first_before, parse(note.text())) == (name(2), "", note)
+    assert (note.first, note.first_before, parse_record(note.text())) == (name(2), "", note)
     then = file(text, PLAIN, out=names(0), first=name(2))
     assert ansible_edits.edited(OURS, then, names(0), name(2)) == text
     assert ansible_edits.edited(OURS, then, ()) == PLAIN

@@ -14,8 +14,8 @@ from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run, new_run
 from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.platforms.ansible.facts import RECORD_NAME, Original
 from requorum.platforms.ansible.fixture import AnsibleGroup
-from requorum.platforms.ansible.original import NAME, Original
 from requorum.platforms.ansible.reader import read
 from requorum.platforms.registry import platforms_for
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey
@@ -46,7 +46,7 @@ class Machine:
 
     @property
     def record(self) -> Path:
-        return self.reports / "prod" / NAME
+        return self.reports / "prod" / RECORD_NAME
 
 
 def apply(run: Run, changes: list[Change]) -> None:
@@ -229,7 +229,7 @@ def test_abort_is_refused_if_the_record_is_unreadable(machine: Machine) -> None:
     run.diagnosis = replace(run.current_diagnosis, rollback=RollbackPlan("r1", name(0), "ada@desk", names(0)))
     [problem] = run.client_rollback_obstacles()
     assert problem.code == "ansible-not-restorable"
-    assert NAME in problem.summary
+    assert RECORD_NAME in problem.summary
 
 
 def test_replacement_host_is_added_back_and_the_lost_one_is_not(machine: Machine) -> None:

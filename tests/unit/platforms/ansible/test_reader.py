@@ -11,7 +11,7 @@ import pytest
 
 from requorum.changes import ChangeFailedError, CopyLocalFile, EditLocalFile
 from requorum.platforms.ansible import reader as ansible_reader
-from requorum.platforms.ansible.original import NAME, Original
+from requorum.platforms.ansible.facts import RECORD_NAME, Original
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
 
 TEXT = b"# \xe9\n[etcd]\r\na ansible_ssh_pass=hush\nb\n"
@@ -66,7 +66,7 @@ def test_a_dynamic_or_encrypted_inventory_is_not_edited(
             "found a [redacted] (No closing quotation)",
         ),
         (lambda path: path.write_bytes(b"[etcd]\na\xe9\n"), "hosts:2: expected UTF-8"),
-        (lambda path: (path.parent / NAME).write_text("{}"), "expected Requorum's record"),
+        (lambda path: (path.parent / RECORD_NAME).write_text("{}"), "expected Requorum's record"),
     ],
 )
 def test_an_unreadable_inventory_is_reported(hosts: Path, modify: Callable[[Path], object], wrong: str) -> None:
@@ -84,13 +84,13 @@ def test_the_file_and_its_saved_original_are_read(hosts: Path) -> None:
     copy = hosts.parent / "copy"
     copy.write_bytes(TEXT)
     kept = Original(str(hosts), "r1", "copy", found.sha256, "640", "0:0", ("a",))
-    (hosts.parent / NAME).write_text(kept.text())
+    (hosts.parent / RECORD_NAME).write_text(kept.text())
     assert ansible_reader.read(hosts, hosts.parent).record == kept
     copy.write_bytes(TEXT + b"#")
     assert "has changed" in ansible_reader.read(hosts, hosts.parent).error
     copy.unlink()
     assert "original cannot be read" in ansible_reader.read(hosts, hosts.parent).error
-    (hosts.parent / NAME).write_text(kept.text().replace(str(hosts), "/another"))
+    (hosts.parent / RECORD_NAME).write_text(kept.text().replace(str(hosts), "/another"))
     assert ansible_reader.read(hosts, hosts.parent).record is None
 
 

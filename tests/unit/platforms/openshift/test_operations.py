@@ -23,12 +23,13 @@ from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
 from requorum.facts.runtime import ASIDE, MANIFEST
 from requorum.inventory import HostGroup, Inventory, PlainHost
 from requorum.operations.marker import marker_for
+from requorum.platforms.endpoint_list import SaveOriginal
 from requorum.platforms.openshift import api as master_api
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift import facts as openshift_facts
 from requorum.platforms.openshift import fixture as live
 from requorum.platforms.openshift import operations as openshift_operations
-from requorum.platforms.openshift.changes import RestartMaster, SaveOriginal
+from requorum.platforms.openshift.changes import RestartMaster
 from requorum.platforms.openshift.facts import Master, master_of
 from requorum.platforms.openshift.operations import remove_original, roll_back, set_endpoints
 from requorum.platforms.registry import platforms_for

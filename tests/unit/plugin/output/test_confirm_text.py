@@ -17,7 +17,7 @@ from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Baseline
 from requorum.inventory import HostGroup, Inventory, PlainHost
-from requorum.platforms.ansible.original import NAME, Original
+from requorum.platforms.ansible.facts import RECORD_NAME, Original
 from requorum.platforms.ansible.reader import read
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
@@ -245,7 +245,7 @@ def test_hosts_already_removed_from_the_ansible_group_are_only_listed_as_returni
         copy.write_text(whole)
         digest = hashlib.sha256(whole.encode()).hexdigest()
         kept = Original(str(hosts), "r1", "copy", digest, "0644", "0:0", (name(1), name(2)))
-        (tmp_path / NAME).write_text(kept.text())
+        (tmp_path / RECORD_NAME).write_text(kept.text())
     chosen = replace(inventory(), ansible_inventory=hosts)
     text = item(confirmation(tmp_path, leaderless(0), emptied(1), emptied(2), chosen=chosen), "Ansible:")
     both = "etcd-1.example.com, etcd-2.example.com"
