@@ -1,9 +1,9 @@
-"""The report model: one run as an immutable tree, built from its journal. Every report is a view of it. No I/O."""
+"""The report model: one run as a tree, built from its journal. Every report is a view of it. No I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Literal
 
@@ -57,7 +57,7 @@ class CommandReport:
     stderr: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ChangeReport:
     """One change and the commands that applied it. If only its intent is recorded, the result is ``unknown``."""
 
@@ -67,10 +67,10 @@ class ChangeReport:
     change: str
     shown: str
     began: str
-    ended: str
-    result: ChangeResult
-    detail: str
-    commands: tuple[CommandReport, ...]
+    ended: str = ""
+    result: ChangeResult = "unknown"
+    detail: str = "The change was started, but its result was not recorded."
+    commands: list[CommandReport] = field(default_factory=list)
 
     @property
     def title(self) -> str:
@@ -83,7 +83,7 @@ class ChangeReport:
         return self.result in ("done", "failed", "unknown")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class WaitReport:
     """A wait for `what`, with a timeout of `seconds`."""
 
@@ -112,16 +112,16 @@ class AttachmentReport:
     attached: Attached
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SectionReport:
     """An `allure.step` in site code, and what happened during it."""
 
     title: str
     began: str
-    ended: str
+    ended: str = ""
     """Empty if its end was not recorded."""
-    outcome: StepOutcome
-    events: tuple[Event, ...]
+    outcome: StepOutcome = "interrupted"
+    events: list[Event] = field(default_factory=list)
 
 
 Event = CommandReport | ChangeReport | WaitReport | NoteReport | AttachmentReport | SectionReport
@@ -134,21 +134,21 @@ def _flattened(events: Iterable[Event]) -> Iterator[Event]:
             yield from _flattened(event.events)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class PhaseReport:
     """A precondition, action or postcondition, and what happened during it."""
 
     kind: Phase
     text: str
     began: str
-    ended: str
+    ended: str = ""
     """Empty if the phase was interrupted."""
-    outcome: StepOutcome
-    expected: str
-    found: str
-    advice: str
-    codes: tuple[str, ...]
-    events: tuple[Event, ...]
+    outcome: StepOutcome = "interrupted"
+    expected: str = ""
+    found: str = ""
+    advice: str = ""
+    codes: tuple[str, ...] = ()
+    events: list[Event] = field(default_factory=list)
 
     @property
     def is_failure(self) -> bool:
@@ -156,7 +156,7 @@ class PhaseReport:
         return self.outcome in ("failed", "interrupted")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class StepReport:
     """One step on one host."""
 
@@ -166,14 +166,14 @@ class StepReport:
     host: str
     stage: str
     description: str
-    outcome: Outcome
-    reason: str
-    began: str
-    ended: str
-    phases: tuple[PhaseReport, ...]
-    events: tuple[Event, ...]
+    outcome: Outcome = "not reached"
+    reason: str = ""
+    began: str = ""
+    ended: str = ""
+    phases: list[PhaseReport] = field(default_factory=list)
+    events: list[Event] = field(default_factory=list)
     """The events outside of the step's phases."""
-    record: int
+    record: int = 0
     """The number of the journal record that ends the step."""
 
     @property
@@ -277,23 +277,23 @@ class Chain:
     """Why that line fails."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Report:
     """One run."""
 
     chain: Chain
-    began: str
-    last: str
-    run: Run | None
-    hosts: tuple[SurveyReport, ...]
-    verdicts: tuple[VerdictReport, ...]
-    confirmation: ConfirmationReport | None
-    survey: tuple[Event, ...]
+    began: str = ""
+    last: str = ""
+    run: Run | None = None
+    hosts: list[SurveyReport] = field(default_factory=list)
+    verdicts: list[VerdictReport] = field(default_factory=list)
+    confirmation: ConfirmationReport | None = None
+    survey: list[Event] = field(default_factory=list)
     """The events outside of the steps."""
-    steps: tuple[StepReport, ...]
-    backups: tuple[BackupVerified, ...]
-    gaps: tuple[Gap, ...]
-    ended: Ended | None
+    steps: list[StepReport] = field(default_factory=list)
+    backups: list[BackupVerified] = field(default_factory=list)
+    gaps: list[Gap] = field(default_factory=list)
+    ended: Ended | None = None
     earlier: tuple[RunOutline, ...] = ()
     """The earlier runs of the same recovery, oldest first."""
     plan: Comparison | None = None
