@@ -18,9 +18,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import IO
 
-Value = TypeVar("Value")
+from requorum.audit.decoding import decode
 
 KIND = "requorum-backup"
 FORMAT = 1
@@ -157,42 +157,17 @@ def parse_manifest(text: str) -> Manifest:
             raise BackupError("was not written by `requorum backup`")
         if fields["format"] != FORMAT:
             raise BackupError(f"has format {fields['format']}, but this version of Requorum reads format {FORMAT}")
-        files = {
-            name: SavedFile(_typed(file, "size", int), _typed(file, "sha256", str))
-            for name, file in _typed(fields, "files", dict).items()
-        }
-        if SNAPSHOT not in files or any("/" in name or "\0" in name for name in files):
-            raise ValueError(f"expected {SNAPSHOT} and other plain file names, found {sorted(files)}")
-        predecessors = _typed(fields, "predecessors", dict) if "predecessors" in fields else {}
-        return Manifest(
-            cluster=_typed(fields, "cluster", str),
-            cluster_id=_typed(fields, "cluster_id", str),
-            taken_at=datetime.strptime(fields["taken_at"], _TIME).replace(tzinfo=timezone.utc),
-            host=_typed(fields, "host", str),
-            etcd_version=_typed(fields, "etcd_version", str),
-            revision=_typed(fields, "revision", int),
-            keys=_typed(fields, "keys", int),
-            files=files,
-            missing=_typed(fields, "missing", dict),
-            v2_keys=None if fields["v2_keys"] is None else _typed(fields, "v2_keys", int),
-            v2_error=_typed(fields, "v2_error", str),
-            predecessors={id_: _typed(predecessors, id_, str) for id_ in predecessors},
-            bumps=tuple(
-                PastBump(_typed(one, "cluster_id", str), _typed(one, "revision", int), _typed(one, "amount", int))
-                for one in fields.get("bumps", ())
-            ),
-        )
+        if absent := {"missing", "v2_keys", "v2_error"} - fields.keys():  # their defaults would mean a complete backup
+            raise KeyError(min(absent))
+        taken_at = datetime.strptime(fields["taken_at"], _TIME).replace(tzinfo=timezone.utc)
+        manifest = decode(Manifest, {**fields, "taken_at": taken_at})
+        if SNAPSHOT not in manifest.files or any("/" in name or "\0" in name for name in manifest.files):
+            raise ValueError(f"expected {SNAPSHOT} and other plain file names, found {sorted(manifest.files)}")
+        return manifest
     except KeyError as error:
         raise DamagedManifestError(f"is damaged: the key {error} is missing") from None
     except (ValueError, TypeError, RecursionError) as error:
         raise DamagedManifestError(f"is damaged: {error}") from None
-
-
-def _typed(fields: Mapping[str, Any], key: str, kind: type[Value]) -> Value:
-    value = fields[key]
-    if not isinstance(value, kind):
-        raise TypeError(f"{key} has the value {value!r}")
-    return value
 
 
 def read_backup(directory: Path) -> Backup:

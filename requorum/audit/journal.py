@@ -10,16 +10,26 @@ import fcntl
 import hashlib
 import json
 import os
+import re
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timezone
 from pathlib import Path
 
 from requorum.audit import legacy
-from requorum.audit.records import ChangeEnded, ChangeIntended, Confirmed, Ended, Record, StepEnded, as_json, from_json
-from requorum.audit.verify_types import check_types
+from requorum.audit.decoding import FieldError, decode
+from requorum.audit.records import (
+    KINDS,
+    ChangeEnded,
+    ChangeIntended,
+    Confirmed,
+    Ended,
+    Record,
+    StepEnded,
+)
+from requorum.audit.times import journal_time
 from requorum.parsing.urls import without_credentials
 
 SYNCED = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
@@ -34,6 +44,7 @@ LINE_LIMIT = 32 << 20
 """The most bytes that are read as one line. Output is capped, so real records are far shorter."""
 _INVALID = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 """What parsing a line can raise."""
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 _FOREIGN = "the line is not a record of a Requorum journal"
 
 JOURNAL_REMEDY = "Free space in the reports directory, then repeat the command."
@@ -66,7 +77,7 @@ class Entry:
 
 def utc_now() -> str:
     """Return the current UTC time in ISO 8601, with microseconds and a final Z."""
-    return datetime.now(timezone.utc).isoformat(timespec="microseconds").replace("+00:00", "Z")
+    return journal_time(datetime.now(timezone.utc))
 
 
 def _chain_line(body: bytes, previous: str) -> tuple[bytes, str]:
@@ -114,7 +125,13 @@ class Journal:
                 if self._only_thread not in (None, threading.get_ident()):
                     raise JournalError(f"The journal {self.path} is closed to this step: the run was interrupted.")
                 number, previous = self._last(file.fileno())
-                fields = {"number": number + 1, "at": utc_now(), "pid": os.getpid(), **as_json(record)}
+                fields = {
+                    "number": number + 1,
+                    "at": utc_now(),
+                    "pid": os.getpid(),
+                    "kind": record.kind,
+                    **asdict(record),
+                }
                 body = json.dumps(_encodable(fields), ensure_ascii=False, separators=(",", ":"))
                 line, digest = _chain_line(body.encode(), previous)
                 file.write(line)
@@ -182,11 +199,9 @@ class Journal:
         try:
             if line != _chain_line(body + b"}", previous)[0]:
                 raise ValueError("the hash chain is broken")
-            entry = _parse_entry(json.loads(line))
+            entry = _parse_entry(json.loads(line), strict=strict)
             if entry.number != index:
                 raise ValueError("the hash chain is broken")
-            if strict:
-                check_types(entry.record, entry.at)
             return entry
         except _INVALID as error:
             reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error)[:200]
@@ -214,10 +229,20 @@ class Tail:
             raise JournalError(f"{self._path}: {error}") from error
 
 
-def _parse_entry(fields: dict[str, object]) -> Entry:
+def _parse_entry(fields: dict[str, object], *, strict: bool = False) -> Entry:
     fields.pop("previous")
     number, at, pid, digest = (fields.pop(key) for key in ("number", "at", "pid", "hash"))
-    record = from_json(fields)
+    if strict and not (_TIME.fullmatch(str(at)) and datetime.fromisoformat(str(at)[:19])):
+        raise ValueError("the record's time is not a UTC time")
+    name = str(fields.pop("kind", None))
+    if name not in KINDS:
+        raise ValueError(f"unknown record kind {name!r}")
+    if unknown := fields.keys() - KINDS[name].__dataclass_fields__.keys():
+        raise ValueError(f"invalid record of kind {name!r}: it has the unknown field {min(unknown)!r}")
+    try:
+        record: Record = decode(KINDS[name], fields, strict=strict)
+    except FieldError as error:
+        raise ValueError(f"the record's field {error.where.partition('[')[0]!r} has an invalid value") from None
     if derived := legacy.derive_fields(record, stored=fields):
         record = replace(record, **derived)
     return Entry(int(str(number)), str(at), int(str(pid)), record, str(digest))

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
-from dataclasses import MISSING, asdict, dataclass, fields, is_dataclass
-from typing import Any, cast, get_args, get_origin, get_type_hints
+from dataclasses import asdict, dataclass
+
+from requorum.audit.decoding import FieldError, decode
 
 NAME = "plan.json"
 FORMAT, VERSION = "requorum-plan", 1
@@ -88,20 +89,7 @@ def parse(content: bytes) -> Plan:
         raise PlanFileError("is not a plan of Requorum")
     if data.get("version") != VERSION:
         raise PlanFileError(f"has format version {data.get('version')}, but this Requorum reads version {VERSION}")
-    return cast("Plan", _typed(Plan, data, ""))
-
-
-def _typed(kind: Any, value: Any, where: str) -> Any:
-    """Return a JSON value as the annotated type. Raises PlanFileError, which names the key."""
-    expected = dict if is_dataclass(kind) else get_origin(kind) or kind
-    if type(value) is not expected:
-        raise PlanFileError(f"is damaged: `{where.lstrip('.')}` is missing or has the wrong type")
-    if isinstance(kind, type) and is_dataclass(kind):
-        hints = get_type_hints(kind)
-        names = [one.name for one in fields(kind) if one.name in value or one.default is MISSING]
-        return kind(**{name: _typed(hints[name], value.get(name), f"{where}.{name}") for name in names})
-    if expected is list:
-        return [_typed(get_args(kind)[0], item, f"{where}[{index}]") for index, item in enumerate(value)]
-    if expected is dict:
-        return {key: _typed(get_args(kind)[1], item, f"{where}.{key}") for key, item in value.items()}
-    return value
+    try:
+        return decode(Plan, data)
+    except FieldError as error:
+        raise PlanFileError(f"is damaged: {error}") from None

@@ -6,8 +6,6 @@ shows it, such as ``test_fence[etcd-1.example.com]``; it is empty outside of ste
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import ClassVar, Literal, get_args
 
@@ -495,34 +493,3 @@ Record = (
 )
 
 KINDS: dict[str, type[Record]] = {kind.kind: kind for kind in get_args(Record)}
-
-
-def as_json(record: Record) -> dict[str, object]:
-    """Return the record's fields, ready for `json.dumps`."""
-    return {"kind": record.kind, **dataclasses.asdict(record)}
-
-
-def _frozen(value: object) -> object:
-    return tuple(_frozen(v) for v in value) if isinstance(value, list) else value
-
-
-def from_json(fields: dict[str, object]) -> Record:
-    """Return the record that `as_json` wrote.
-
-    Raises ValueError for a kind or a field that this version does not know.
-    """
-    values = {key: _frozen(value) for key, value in fields.items()}
-    kind = KINDS.get(str(values.pop("kind", None)))
-    if kind is None:
-        raise ValueError(f"unknown record kind {fields.get('kind')!r}")
-    constructor: Callable[..., Record] = kind  # the fields are known only at run time
-    try:
-        if kind is Planned and isinstance(fields["steps"], list):
-            return Planned(tuple(PlannedStep(**step) for step in fields["steps"]))
-        if kind is RunOutline:
-            for name, part in (("states", StateChange), ("actions", Action)):
-                if isinstance(stored := fields[name], list):
-                    values[name] = tuple(part(**one) for one in stored)
-        return constructor(**values)
-    except (TypeError, KeyError) as error:
-        raise ValueError(f"invalid record of kind {kind.kind!r}: {error}") from None

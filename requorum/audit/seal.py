@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from requorum import progress
+from requorum.audit.decoding import decode
 from requorum.audit.journal import SEAL, START, Journal
 from requorum.audit.records import BackupVerified, Run
 from requorum.audit.sign import Signer
@@ -53,16 +54,10 @@ class Seal:
 
 def parse_seal(data: bytes) -> Seal:
     """Return the seal that `data` serializes. Raises ValueError."""
-    try:
-        fields = json.loads(data)
-        if fields["schema"] != _SCHEMA:
-            raise ValueError
-        seal = Seal(**{name: fields[name] for name in Seal.__dataclass_fields__})
-        texts = (seal.cluster, seal.run, seal.journal_head, seal.signer, *seal.files.values())
-        if type(seal.journal_records) is int and all(isinstance(t, str) for t in texts) and seal.as_bytes() == data:
+    with suppress(ValueError, RecursionError):
+        seal = decode(Seal, json.loads(data))
+        if seal.as_bytes() == data:  # this also checks the schema
             return seal
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        pass
     raise ValueError("it is not a seal as this version of Requorum writes it")
 
 
