@@ -12,7 +12,7 @@ import pytest
 
 from requorum.engine.snapshots.file import SnapshotError
 from requorum.engine.snapshots.source import SnapshotSource
-from requorum.engine.snapshots.upload import Upload
+from requorum.engine.snapshots.trial import Upload
 from requorum.etcd.snapshot import Snapshot
 from requorum.remote import CommandEnded, Remote
 from tests.unit.facts.samples import Sample
