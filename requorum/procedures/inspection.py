@@ -12,8 +12,7 @@ from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.run import Run
 from requorum.engine.snapshots.restore_survey import read_users
 from requorum.engine.survey.authentication import LoginCheck
-from requorum.engine.survey.describe import describe_host
-from requorum.engine.survey.observed import is_past_no_return, leader_lost_at, member_state
+from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.facts.host import UnreachableHost
 from requorum.procedures.base import Procedure
 from requorum.procedures.registry import Procedures

@@ -10,7 +10,7 @@ from requorum.audit.terms import RECOVERY
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.bump import add_forced_bump
 from requorum.engine.run import Run
-from requorum.engine.survey.observed import is_past_no_return
+from requorum.engine.survey.describe import is_past_no_return
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
 

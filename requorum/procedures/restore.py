@@ -20,7 +20,7 @@ from requorum.engine.run import Run
 from requorum.engine.snapshots.restore_survey import compare_hosts
 from requorum.engine.snapshots.search import suggest_snapshots
 from requorum.engine.snapshots.source import SnapshotSource
-from requorum.engine.survey.observed import has_restore_started
+from requorum.engine.survey.describe import has_restore_started
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.marker import Restore
 from requorum.procedures import consequences

@@ -16,7 +16,7 @@ from requorum.audit.records import Mode
 from requorum.audit.recovery import recovery_of
 from requorum.audit.timeline import Timeline, timeline_of
 from requorum.engine import earlier_runs
-from requorum.engine.survey.observed import member_state
+from requorum.engine.survey.describe import member_state
 from tests.unit.audit.recoveries import (
     FIRST,
     LEADER_LOST,
