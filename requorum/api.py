@@ -61,9 +61,8 @@ from requorum.engine.backups.fetch import (
 )
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
 from requorum.engine.backups.store import inspect_newest_backup
-from requorum.engine.comparisons.bump import BumpCheck
 from requorum.engine.comparisons.snapshot import compare_with_snapshot
-from requorum.engine.comparisons.survivor import compare_with_backup, not_compared_note
+from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
 from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
