@@ -7,8 +7,7 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 
-from requorum.audit.plan_file import Basis, PlannedChange
-from requorum.audit.plan_text import RECOVERY, REPORTS, stable_text
+from requorum.audit.plan_file import RECOVERY, REPORTS, Basis, PlannedChange, stable_text
 from requorum.audit.records import ChangeEnded, Planned, PlannedStep, Record
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict

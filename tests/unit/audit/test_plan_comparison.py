@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.audit.plan_comparison import compare
-from requorum.audit.plan_text import stable_text
+from requorum.audit.plan_file import stable_text
 from requorum.audit.records import (
     ChangeEnded,
     ChangeIntended,

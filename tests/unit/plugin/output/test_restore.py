@@ -14,8 +14,7 @@ import pytest
 from requorum import invocation
 from requorum.audit import plan_file
 from requorum.audit.journal import Journal
-from requorum.audit.plan_file import Basis, Plan
-from requorum.audit.plan_text import stable_text
+from requorum.audit.plan_file import Basis, Plan, stable_text
 from requorum.audit.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
