@@ -187,8 +187,8 @@ class _Writer:
     def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
         """Convert the survey of one host: its facts, then its commands."""
         result = self._result(report, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
-        surveyed = next((s for s in report.hosts if s.host.host == host), None)
-        reached = surveyed is None or surveyed.host.reached
+        surveyed = next((s for s in report.hosts if s.record.host == host), None)
+        reached = surveyed is None or surveyed.record.reached
         result.status = Status.PASSED if reached else Status.SKIPPED
         result.statusDetails = None if reached else StatusDetails(message="The host is unreachable over SSH.")
         self.add_events(result, events)
@@ -196,7 +196,7 @@ class _Writer:
         result.start = min([stop, *(step.start for step in result.steps)])
         result.stop = max([stop, *(step.stop for step in result.steps)])
         if surveyed:
-            found = "".join(f"{label}: {value}\n" for label, value in surveyed.host.found)
+            found = "".join(f"{label}: {value}\n" for label, value in surveyed.record.found)
             facts = _item("what was found", Status.PASSED, surveyed.at, surveyed.at)
             facts.attachments.append(self.attachment(0, f"facts of {host}", found))
             result.steps.insert(0, facts)
@@ -268,7 +268,7 @@ def _write_json(path: Path, data: object) -> None:
 
 def _survey(report: Report) -> Iterable[tuple[str, list[Event]]]:
     """Return each host with its events outside of the steps, in survey order."""
-    hosts: dict[str, list[Event]] = {surveyed.host.host: [] for surveyed in report.hosts}
+    hosts: dict[str, list[Event]] = {surveyed.record.host: [] for surveyed in report.hosts}
     for event in report.survey:
         host = event.host if isinstance(event, (CommandReport, ChangeReport, NoteReport)) else ""
         hosts.setdefault(host or "control node", []).append(event)

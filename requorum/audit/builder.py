@@ -16,7 +16,6 @@ from requorum.audit.model import (
     Chain,
     ChangeReport,
     CommandReport,
-    ConfirmationReport,
     Event,
     Gap,
     NoteReport,
@@ -24,8 +23,7 @@ from requorum.audit.model import (
     Report,
     SectionReport,
     StepReport,
-    SurveyReport,
-    VerdictReport,
+    Timed,
     WaitReport,
 )
 from requorum.audit.plan_comparison import compare
@@ -141,15 +139,15 @@ class _Builder:
             case records.Run():
                 report.run = report.run or record
             case records.HostSurveyed():
-                report.hosts.append(SurveyReport(entry.at, record))
+                report.hosts.append(Timed(entry.at, record))
             case records.VerdictGiven():
                 if report.run and record.recovery:
                     report.run = replace(report.run, recovery=record.recovery)
-                report.verdicts.append(VerdictReport(entry.at, record))
+                report.verdicts.append(Timed(entry.at, record))
             case records.SnapshotGiven():
                 report.snapshot = record
             case records.Confirmed():
-                report.confirmation = ConfirmationReport(entry.at, record)
+                report.confirmation = Timed(entry.at, record)
             case records.RunOutline():
                 report.earlier += (record,)
             case records.Planned() | records.PlanRecorded() | records.FetchPending():

@@ -156,7 +156,7 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
 
 def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport, ...]) -> _Outcome:
     """Describe a run that ended by itself with an exit code other than 0."""
-    if report.confirmation and not report.confirmation.confirmed.given:
+    if report.confirmation and not report.confirmation.record.given:
         explanation = (
             f"The {report.terms.confirmed} was not confirmed. "
             f"On a terminal, repeat the command to be asked again. Without a terminal, add --confirm {run.cluster}."

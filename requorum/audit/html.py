@@ -79,7 +79,7 @@ def render_page(report: Report) -> str:
         steps_by_id={step.id: step for step in report.steps},
         stages=[(stage, list(steps)) for stage, steps in groupby(report.steps, key=lambda step: step.stage)],
         outcome_counts=Counter(step.outcome for step in report.steps),
-        survey_labels=list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.host.found)),
+        survey_labels=list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.record.found)),
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Literal
+from typing import Generic, Literal, TypeVar
 
 from requorum.audit.plan_comparison import Comparison
 from requorum.audit.records import (
@@ -28,6 +28,7 @@ from requorum.audit.terms import RECOVERY, REPAIR, RESTORE, Terms
 from requorum.audit.text import title_of
 from requorum.audit.times import between
 
+Recorded = TypeVar("Recorded")
 Outcome = StepOutcome | Literal["not reached"]
 
 
@@ -226,32 +227,12 @@ class StepReport:
         return Effect.UNKNOWN if phase.kind == "action" else Effect.UNVERIFIED
 
 
-@dataclass(frozen=True, slots=True)
-class SurveyReport:
-    """What the survey found on a host, and when."""
+@dataclass(frozen=True)
+class Timed(Generic[Recorded]):
+    """A record, and when it was written."""
 
     at: str
-    host: HostSurveyed
-
-    def value_of(self, label: str) -> str:
-        """Return the value with this label, or a dash if the host has none."""
-        return next((value for name, value in self.host.found if name == label), "–")
-
-
-@dataclass(frozen=True, slots=True)
-class VerdictReport:
-    """A verdict and its time. The verdict is determined again before forcing a new cluster and on resuming."""
-
-    at: str
-    verdict: VerdictGiven
-
-
-@dataclass(frozen=True, slots=True)
-class ConfirmationReport:
-    """The operator's response to the confirmation, and its time."""
-
-    at: str
-    confirmed: Confirmed
+    record: Recorded
 
 
 @dataclass(frozen=True, slots=True)
@@ -285,9 +266,10 @@ class Report:
     began: str = ""
     last: str = ""
     run: Run | None = None
-    hosts: list[SurveyReport] = field(default_factory=list)
-    verdicts: list[VerdictReport] = field(default_factory=list)
-    confirmation: ConfirmationReport | None = None
+    hosts: list[Timed[HostSurveyed]] = field(default_factory=list)
+    verdicts: list[Timed[VerdictGiven]] = field(default_factory=list)
+    """The verdict is determined again before forcing a new cluster and on resuming."""
+    confirmation: Timed[Confirmed] | None = None
     survey: list[Event] = field(default_factory=list)
     """The events outside of the steps."""
     steps: list[StepReport] = field(default_factory=list)
@@ -315,7 +297,7 @@ class Report:
     @property
     def verdict(self) -> VerdictGiven | None:
         """The latest verdict, if any."""
-        return self.verdicts[-1].verdict if self.verdicts else None
+        return self.verdicts[-1].record if self.verdicts else None
 
     @property
     def changes(self) -> tuple[ChangeReport, ...]:

@@ -98,13 +98,13 @@ def outline_of(report: Report) -> RunOutline:
         result=report.ended.result if report.ended else "" if report.chain.fault else INTERRUPTED,
         journal_records=report.chain.records,
         journal_head=report.chain.head,
-        verdict=verdict.verdict.verdict if verdict else "",
+        verdict=verdict.record.verdict if verdict else "",
         surveyed_at=verdict.at if verdict else "",
-        loss=verdict.verdict.loss if verdict else "",
-        leader_lost_at=verdict.verdict.leader_lost_at if verdict else "",
+        loss=verdict.record.loss if verdict else "",
+        leader_lost_at=verdict.record.leader_lost_at if verdict else "",
         writable_at=writes[0][0] if writes else "",
         relapses=tuple((began, at) for at, began in writes[1:]),
-        found_past_no_return=verdict.verdict.past_no_return if verdict else None,
+        found_past_no_return=verdict.record.past_no_return if verdict else None,
         no_return=no_return,
         no_return_at=at,
         no_return_step=step_name,
@@ -144,8 +144,10 @@ def _steps_by_host(report: Report) -> Iterator[StepReport]:
 def _states(report: Report) -> Iterator[StateChange]:
     members = report.verdict.hosts if report.verdict else ()
     for survey in report.hosts:
-        if survey.host.host in members:
-            yield StateChange(survey.at, survey.host.host, survey.host.state if survey.host.reached else "unreachable")
+        if survey.record.host in members:
+            yield StateChange(
+                survey.at, survey.record.host, survey.record.state if survey.record.reached else "unreachable"
+            )
     if report.run and report.run.mode in ("recovery", "abort"):
         for step in _steps_by_host(report):
             yield from _states_of_step(step, report.last)
