@@ -144,6 +144,8 @@ class _Builder:
                 if report.run and record.recovery:
                     report.run = replace(report.run, recovery=record.recovery)
                 report.verdicts.append(Timed(entry.at, record))
+            case records.RepairFound():
+                report.repairs += (record,)
             case records.SnapshotGiven():
                 report.snapshot = record
             case records.Confirmed():
