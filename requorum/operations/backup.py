@@ -8,19 +8,20 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from requorum.changes import (
-    BackUpV2,
-    Change,
+from requorum.changes import Change
+from requorum.changes.backup import (
+    OTHER_FILES,
     CopyConfiguration,
     CopyTree,
-    FetchTree,
-    ReloadSettings,
-    RemoveFile,
     RemovePartialCopies,
-    RestoreFile,
     SaveSnapshot,
+    snapshot_change,
 )
-from requorum.changes.backup import OTHER_FILES, snapshot_change
+from requorum.changes.fetch import FetchTree
+from requorum.changes.files import RemoveFile
+from requorum.changes.rollback import RestoreFile
+from requorum.changes.settings import ReloadSettings
+from requorum.changes.v2 import BackUpV2
 from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes, seconds_to_load
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig

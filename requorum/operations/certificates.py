@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.changes import (
-    Change,
+from requorum.changes import Change
+from requorum.changes.certificates import (
     InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
     SignWithKubeadmCa,
-    WriteFile,
 )
+from requorum.changes.files import WriteFile
 from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.facts.certificate_requests import FOLDER
 from requorum.facts.host import HostFacts

@@ -5,22 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from requorum.changes import (
-    Append,
-    Change,
-    CommitWal,
-    CreateDataDir,
-    DisableEtcd,
-    DisarmNoSpace,
-    EditSettings,
-    MoveAside,
-    MoveBack,
-    ReloadSettings,
-    RestoreWal,
-    VerifyOnCopy,
-)
-from requorum.changes.data_dir import GiveDirectory
-from requorum.changes.service import Start
+from requorum.changes import Change
+from requorum.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
+from requorum.changes.membership import DisarmNoSpace
+from requorum.changes.rollback import RestoreWal
+from requorum.changes.service import DisableEtcd, Start
+from requorum.changes.settings import EditSettings, ReloadSettings
+from requorum.changes.wal import Append, CommitWal, VerifyOnCopy
 from requorum.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
 from requorum.diagnosis.preflight.requirements import denied_directories, new_owner_of
 from requorum.etcd.config.editable import without_discovery

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from requorum.changes import Change, RemoveFile, RemoveUnfinished, WriteFile
+from requorum.changes import Change
+from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.restore.records import as_record, record_for
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.lineage import dropped_by_force

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.changes import Change
+from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.etcd.versions import capabilities, numbers_of
 from requorum.facts.api import Member

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.changes import Change, FetchTree
+from requorum.changes import Change
+from requorum.changes.fetch import FetchTree
 from requorum.facts.host import HostFacts
 from requorum.operations.backup import BackupPaths
 from requorum.runtimes.registry import runtime_of

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from pathlib import PurePosixPath
 
-from requorum.changes import Change, CreateDataDir, RemoveFile
+from requorum.changes import Change
+from requorum.changes.data_dir import CreateDataDir
+from requorum.changes.files import RemoveFile
 from requorum.changes.restore import (
     CommitRestore,
     DisarmStoredAlarms,

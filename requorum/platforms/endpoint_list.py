@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
-from requorum.changes import Change, ClientChange, EditFile, RemoveFile, WriteFile
-from requorum.changes.base import atomic_copy
+from requorum.changes.base import Change, ClientChange, atomic_copy
+from requorum.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.diagnosis.endpoints import HostAddresses, host_of_url, text_as_recovery_wrote, text_listing
 from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.clients import ClientState

@@ -8,7 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from requorum.changes import Change, ReloadUnits, RemoveFile, SetForce, StartEtcd, WriteFile
+from requorum.changes import Change
+from requorum.changes.config import SetForce
+from requorum.changes.files import RemoveFile, WriteFile
+from requorum.changes.service import ReloadUnits, StartEtcd
 from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource

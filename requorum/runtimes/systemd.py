@@ -8,7 +8,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from requorum.changes import Change, StartEtcd
+from requorum.changes import Change
+from requorum.changes.service import StartEtcd
 from requorum.facts.advisor import ProgramAdvice
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.changes import Change, ReloadUnits, RemoveFile, WriteFile
-from requorum.changes.files import AssembleFile
+from requorum.changes import Change
+from requorum.changes.files import AssembleFile, RemoveFile, WriteFile
+from requorum.changes.service import ReloadUnits
 from requorum.diagnosis.preflight.capacity import has_large_database
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.unit import UnitSource

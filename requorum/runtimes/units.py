@@ -12,7 +12,9 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Sequence
 
-from requorum.changes import Change, EnableEtcd, ReloadUnits, RemoveFile, RunEtcd, StopEtcd, WriteFile
+from requorum.changes import Change
+from requorum.changes.files import RemoveFile, WriteFile
+from requorum.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
 from requorum.diagnosis.preflight.start_failures import start_command, stop_command
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts

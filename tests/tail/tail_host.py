@@ -6,7 +6,8 @@ import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
-from requorum.changes import ChangeFailedError, CommitWal, VerifyOnCopy
+from requorum.changes import ChangeFailedError
+from requorum.changes.wal import CommitWal, VerifyOnCopy
 from requorum.diagnosis.verdict.survivor import candidates
 from requorum.engine.survey.member_data import compute_expected_state, predict_keys, read_data
 from requorum.etcd.storage.backend import Db, read_image

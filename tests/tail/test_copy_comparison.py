@@ -10,7 +10,7 @@ from typing import cast
 import pytest
 
 from lab import wait
-from requorum.changes import CopyTree
+from requorum.changes.backup import CopyTree
 from requorum.engine.comparisons import hashes as copy_comparison
 from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.etcd.snapshot import Snapshot

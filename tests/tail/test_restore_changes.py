@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, MoveAside, MoveBack
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.data_dir import MoveAside, MoveBack
 from requorum.changes.restore import (
     CommitRestore,
     DisarmStoredAlarms,

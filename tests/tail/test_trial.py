@@ -8,7 +8,8 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.changes import ChangeFailedError, VerifyOnCopy, sandbox_queries
+from requorum.changes import ChangeFailedError, sandbox_queries
+from requorum.changes.wal import VerifyOnCopy
 from requorum.engine.survey import member_data as fetch
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import authority, pki
-from requorum.changes import MakeRequest, SignRequest
+from requorum.changes.certificates import MakeRequest, SignRequest
 from requorum.facts import ca, certificate_requests
 from requorum.facts.ca import Ca
 from requorum.facts.certificate_requests import CertificateRequests

@@ -13,9 +13,10 @@ import pytest
 from requorum.audit.journal import Journal
 from requorum.audit.records import HostSurveyed
 from requorum.audit.text import visible
-from requorum.changes import EditFile, EditLocalFile, WriteFile
 from requorum.changes.base import ChangeFailedError
 from requorum.changes.executor import RunCommand
+from requorum.changes.files import EditFile, WriteFile
+from requorum.changes.local import EditLocalFile
 from requorum.etcd.config import env_file
 from requorum.facts import config_files, manifest, process, service
 from requorum.parsing.env_file import Dialect, variables

@@ -23,11 +23,11 @@ from requorum.audit.backup_dir import SavedFile
 from requorum.audit.journal import Journal, JournalError, Tail
 from requorum.audit.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
 from requorum.audit.text import size
-from requorum.changes import ChangeFailedError, FetchTree, Shell
 from requorum.changes.archive import find_fault
 from requorum.changes.backup import SUMS
+from requorum.changes.base import ChangeFailedError, Shell
 from requorum.changes.executor import Executor
-from requorum.changes.fetch import Downloads, FetchCancelledError
+from requorum.changes.fetch import Downloads, FetchCancelledError, FetchTree
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role

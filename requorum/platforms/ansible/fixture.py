@@ -6,15 +6,9 @@ import hashlib
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.changes import (
-    Change,
-    CopyLocalFile,
-    EditLocalFile,
-    RemoveFile,
-    RemoveUnfinishedLocalFile,
-    WriteFile,
-    WriteLocalCopy,
-)
+from requorum.changes import Change
+from requorum.changes.files import RemoveFile, WriteFile
+from requorum.changes.local import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
 from requorum.diagnosis.preflight import certificates
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.changes import Change, RemoveFile, WriteFile
+from requorum.changes import Change
+from requorum.changes.files import RemoveFile, WriteFile
 from requorum.diagnosis.endpoints import HostAddresses
 from requorum.facts.client_host import AnyFacts
 from requorum.platforms.endpoint_list import (

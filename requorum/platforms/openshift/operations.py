@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.changes import Change, ChangeSequence
+from requorum.changes.base import Change, ChangeSequence
 from requorum.diagnosis.endpoints import HostAddresses
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import MissingFactError

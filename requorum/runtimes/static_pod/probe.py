@@ -6,7 +6,8 @@ middle of the recovery.
 
 from __future__ import annotations
 
-from requorum.changes import Change, RemoveFile
+from requorum.changes import Change
+from requorum.changes.files import RemoveFile
 from requorum.diagnosis.preflight.runtime import needs_restart_on_abort
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts, MissingFactError

@@ -11,7 +11,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from requorum.changes import Change, EnableEtcd, SetForce
+from requorum.changes import Change
+from requorum.changes.config import SetForce
+from requorum.changes.service import EnableEtcd
 from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts

@@ -15,7 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError, CopyTree, FetchTree, SaveSnapshot
+from requorum.changes import ChangeFailedError
+from requorum.changes.backup import CopyTree, SaveSnapshot
+from requorum.changes.fetch import FetchTree
 from requorum.engine.backups.member_copies import has_database, has_wal
 from tests.unit.builders import facts, name
 from tests.unit.local_shell import LocalShell, stand_in

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, StopEtcd, WriteFile
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.files import WriteFile
+from requorum.changes.service import StopEtcd
 from requorum.facts.host import HostFacts
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said

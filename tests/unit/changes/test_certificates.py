@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from requorum.changes import (
-    ChangeFailedError,
+from requorum.changes import ChangeFailedError
+from requorum.changes.certificates import (
     InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
-    WriteFile,
 )
+from requorum.changes.files import WriteFile
 from requorum.facts import ca
 from requorum.facts.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
 from tests.unit.builders import facts

@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 
 from requorum import operations
-from requorum.changes import ChangeFailedError, MoveAside, MoveBack
+from requorum.changes import ChangeFailedError
+from requorum.changes.data_dir import MoveAside, MoveBack
 from requorum.facts.host import HostFacts
 from tests.unit.builders import STOPPED, conf, facts, machine, name, recovery_marker, unit
 from tests.unit.local_shell import LocalShell, Said

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, MoveAside, MoveBack
+from requorum.changes import Change, ChangeFailedError
 from requorum.changes.backup import CopyTree, SaveSnapshot
+from requorum.changes.data_dir import MoveAside, MoveBack
 from requorum.changes.fetch import FetchTree
 from requorum.changes.files import RemoveFile
 from requorum.changes.local import CopyLocalFile

@@ -11,8 +11,11 @@ import pytest
 
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import ChangeEnded, ChangeIntended
-from requorum.changes import Change, FetchTree, RemoveFile, Shell, WriteFile
+from requorum.changes import Change
+from requorum.changes.base import Shell
 from requorum.changes.executor import ChangeStoppedError, Executor, Model, OrphanedError
+from requorum.changes.fetch import FetchTree
+from requorum.changes.files import RemoveFile, WriteFile
 from requorum.facts import marker as marks
 from requorum.remote import ConnectionLostError, Remote
 from tests.unit.builders import facts, name

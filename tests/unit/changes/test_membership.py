@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum import operations
-from requorum.changes import AddMember, Change, ChangeFailedError, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
 from tests.unit.builders import client, conf, facts, healthy, healthy_api, machine, member, members, name, node, peer
 from tests.unit.local_shell import LocalShell, stand_in
 

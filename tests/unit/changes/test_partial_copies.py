@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.changes import RemovePartialCopies
+from requorum.changes.backup import RemovePartialCopies
 from requorum.facts import machine
 from requorum.operations import marker
 from requorum.operations.backup import remove_partial_copies

@@ -11,8 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, CommitWal, RestoreWal
-from requorum.changes.rollback import wal_written_since
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.rollback import RestoreWal, wal_written_since
+from requorum.changes.wal import CommitWal
 from requorum.facts import machine
 from requorum.facts.machine import Machine
 from requorum.operations.etcd import move_data_aside

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError, RestoreWal, RunEtcd, rollback
-from requorum.changes.rollback import wal_written_since
+from requorum.changes import ChangeFailedError, rollback
+from requorum.changes.rollback import RestoreWal, wal_written_since
+from requorum.changes.service import RunEtcd
 from requorum.facts import machine
 from requorum.facts.machine import COMMITTED
 from tests.unit.builders import name

@@ -10,16 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import (
-    Change,
-    ChangeFailedError,
-    DisableEtcd,
-    EnableEtcd,
-    ReloadUnits,
-    StartEtcd,
-    StopEtcd,
-    service,
-)
+from requorum.changes import Change, ChangeFailedError, service
+from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
 from requorum.facts.service import FENCE, FORCE
 from tests.unit.builders import (  # fmt: skip
     CRASHED,

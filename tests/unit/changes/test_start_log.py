@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, StartEtcd
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.service import StartEtcd
 from requorum.facts.pod_profile import KUBEADM, OPENSHIFT
 from requorum.runtimes.static_pod.changes import StartPod
 from requorum.runtimes.static_pod.kubelet import RunPod

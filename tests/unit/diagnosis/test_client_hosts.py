@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal import Journal
-from requorum.changes import Change, ClientChange, StartEtcd
+from requorum.changes import Change
+from requorum.changes.base import ClientChange
 from requorum.changes.executor import Executor, Model
+from requorum.changes.service import StartEtcd
 from requorum.diagnosis.client_hosts import ClientSurvey, add_client_hosts
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.health import check_no_pending_restarts

@@ -7,7 +7,10 @@ from dataclasses import replace
 import pytest
 
 from requorum import operations
-from requorum.changes import MoveBack, ReloadUnits, RemoveFile, RestoreFile, RunEtcd
+from requorum.changes.data_dir import MoveBack
+from requorum.changes.files import RemoveFile
+from requorum.changes.rollback import RestoreFile
+from requorum.changes.service import ReloadUnits, RunEtcd
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback, rollback_actions
 from requorum.diagnosis.verdict.unreachable import login_advice
 from requorum.etcd.storage.wal.log import ConfChange

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import StartEtcd, StopEtcd
+from requorum.changes.service import StartEtcd, StopEtcd
 from requorum.engine.lock import Lock, LockedError
 from requorum.plugin.controller import LOCK_SECONDS
 from requorum.remote import script as wire

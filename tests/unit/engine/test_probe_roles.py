@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import RemoveFile
+from requorum.changes.files import RemoveFile
 from requorum.diagnosis.rollback import plan_rollback
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run

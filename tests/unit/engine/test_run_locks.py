@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.records import ChangeEnded, ChangeResult, VerdictGiven
-from requorum.changes import Change, RemoveFile, WriteFile
+from requorum.changes import Change
+from requorum.changes.files import RemoveFile, WriteFile
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.lock import LockedError
 from requorum.engine.run import Run

@@ -11,7 +11,10 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, CommitWal, CopyTree, RestoreWal, VerifyOnCopy
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.backup import CopyTree
+from requorum.changes.rollback import RestoreWal
+from requorum.changes.wal import CommitWal, VerifyOnCopy
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, candidates, describe_loss, describe_uncommitted

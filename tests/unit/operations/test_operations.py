@@ -8,23 +8,13 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum import operations
-from requorum.changes import (
-    AddMember,
-    Change,
-    CopyTree,
-    EnableEtcd,
-    FetchTree,
-    MoveAside,
-    PromoteMember,
-    ReloadUnits,
-    RemoveFile,
-    RemoveMember,
-    SaveSnapshot,
-    StartEtcd,
-    StopEtcd,
-    UpdatePeerUrls,
-    WriteFile,
-)  # fmt: skip
+from requorum.changes import Change
+from requorum.changes.backup import CopyTree, SaveSnapshot
+from requorum.changes.data_dir import MoveAside
+from requorum.changes.fetch import FetchTree
+from requorum.changes.files import RemoveFile, WriteFile
+from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.changes.service import EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
 from requorum.etcd.config import env_file
 from requorum.facts import marker as marks
 from requorum.facts.host import HostFacts, MissingFactError

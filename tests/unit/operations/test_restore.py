@@ -9,7 +9,9 @@ from pathlib import PurePosixPath
 import pytest
 
 from requorum import operations
-from requorum.changes import Change, CreateDataDir, MoveAside, MoveBack, RemoveFile
+from requorum.changes import Change
+from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
+from requorum.changes.files import RemoveFile
 from requorum.changes.restore import CommitRestore, DiscardRestored, InstallRestored, StageRestore
 from requorum.diagnosis.restore.records import as_record
 from requorum.diagnosis.rollback import plan_rollback, rollback_actions

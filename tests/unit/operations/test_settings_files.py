@@ -12,15 +12,11 @@ from typing import Any
 import pytest
 
 from requorum import operations
-from requorum.changes import (
-    Change,
-    ChangeFailedError,
-    CopyTree,
-    CreateDataDir,
-    EditSettings,
-    ReloadSettings,
-    RemoveUnfinished,
-)
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.backup import CopyTree
+from requorum.changes.data_dir import CreateDataDir
+from requorum.changes.files import RemoveUnfinished
+from requorum.changes.settings import EditSettings, ReloadSettings
 from requorum.diagnosis.preflight.capacity import check_quota
 from requorum.diagnosis.preflight.hosts import check_host, check_joinable
 from requorum.diagnosis.rollback import rollback_actions

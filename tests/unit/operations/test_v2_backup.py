@@ -10,7 +10,9 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum import operations
-from requorum.changes import BackUpV2, FetchTree, v2
+from requorum.changes import v2
+from requorum.changes.fetch import FetchTree
+from requorum.changes.v2 import BackUpV2
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts

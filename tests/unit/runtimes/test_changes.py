@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError, SaveSnapshot, SetForce, StartEtcd, StopEtcd
+from requorum.changes import Change, ChangeFailedError
+from requorum.changes.backup import SaveSnapshot
+from requorum.changes.config import SetForce
+from requorum.changes.service import StartEtcd, StopEtcd
 from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF

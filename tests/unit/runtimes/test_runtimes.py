@@ -8,17 +8,10 @@ from pathlib import PurePosixPath
 import pytest
 
 from requorum import operations
-from requorum.changes import (
-    DisableEtcd,
-    EnableEtcd,
-    ReloadUnits,
-    RemoveFile,
-    SaveSnapshot,
-    SetForce,
-    StartEtcd,
-    StopEtcd,
-    WriteFile,
-)
+from requorum.changes.backup import SaveSnapshot
+from requorum.changes.config import SetForce
+from requorum.changes.files import RemoveFile, WriteFile
+from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
 from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles

@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError, SetForce, StartEtcd
+from requorum.changes import ChangeFailedError
+from requorum.changes.config import SetForce
 from requorum.changes.files import AssembleFile
+from requorum.changes.service import StartEtcd
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.unit_force import last_drop_in
 from requorum.facts.host import HostFacts

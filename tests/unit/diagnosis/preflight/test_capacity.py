@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum import operations
-from requorum.changes import DisarmNoSpace
+from requorum.changes.membership import DisarmNoSpace
 from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, check_quota
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config.env_file import PATH

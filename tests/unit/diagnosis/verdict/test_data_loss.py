@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum import operations
-from requorum.changes import RemoveFile
+from requorum.changes.files import RemoveFile
 from requorum.diagnosis.verdict.data_loss import NO_LOSS, SINCE_FORCED
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run

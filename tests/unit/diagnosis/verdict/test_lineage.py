@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.changes import RestoreWal
+from requorum.changes.rollback import RestoreWal
 from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import (

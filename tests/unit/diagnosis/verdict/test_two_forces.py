@@ -8,7 +8,7 @@ from itertools import permutations
 import pytest
 
 from requorum import operations
-from requorum.changes import RemoveFile
+from requorum.changes.files import RemoveFile
 from requorum.diagnosis.verdict.data_loss import SINCE_FORCED
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import find_stale_members

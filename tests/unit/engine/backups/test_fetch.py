@@ -17,7 +17,7 @@ from requorum.audit.builder import build_report
 from requorum.audit.journal import Journal
 from requorum.audit.records import BackupVerified, ChangeEnded, Noted, StepEnded
 from requorum.audit.seal import describe
-from requorum.changes import CopyTree
+from requorum.changes.backup import CopyTree
 from requorum.changes.executor import ChangeStoppedError, Executor, Model
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.backups import fetch as backup_fetch

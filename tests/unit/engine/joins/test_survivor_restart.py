@@ -8,7 +8,7 @@ from types import SimpleNamespace as Fake
 
 import pytest
 
-from requorum.changes import WriteFile
+from requorum.changes.files import WriteFile
 from requorum.diagnosis.preflight.capacity import LARGE_BYTES
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.cluster import Cluster

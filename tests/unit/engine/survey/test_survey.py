@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.changes import WriteFile
+from requorum.changes.files import WriteFile
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError, foreign_urls

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import RemoveFile
+from requorum.changes.files import RemoveFile
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run

@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from requorum.changes import Change, EditFile, RemoveFile, WriteFile
+from requorum.changes import Change
+from requorum.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers

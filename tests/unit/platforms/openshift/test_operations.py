@@ -9,7 +9,9 @@ from typing import ClassVar
 
 import pytest
 
-from requorum.changes import Change, ChangeSequence, ClientChange, EditFile, RemoveFile, WriteFile
+from requorum.changes import Change
+from requorum.changes.base import ChangeSequence, ClientChange
+from requorum.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
