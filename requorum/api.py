@@ -126,6 +126,7 @@ from requorum.plugin.steps.failed_join import roll_back_join
 from requorum.plugin.steps.step import needs_lost_quorum, note_each, skip
 from requorum.plugin.steps.waiting import wait_until_writable
 from requorum.problems import Problem
+from requorum.procedures.registry import uncorrected
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
@@ -251,6 +252,7 @@ __all__ = [
     "step",
     "stop_manually_advice",
     "temporary_space_notes",
+    "uncorrected",
     "unhealthy_peers",
     "unknown_version_notes",
     "upgrade_notes",

@@ -30,6 +30,7 @@ from requorum.api import (
     require,
     step,
     temporary_space_notes,
+    uncorrected,
     unknown_version_notes,
 )
 
@@ -57,7 +58,7 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     The survivor must also be able to restart with its data, certificates and service, and then to accept writes.
     """
     with precondition("the host can be changed safely"):
-        require([*check_changeable(host, cluster), *check_fit_for_role(host, cluster)])
+        require(uncorrected(cluster.run, [*check_changeable(host, cluster), *check_fit_for_role(host, cluster)]))
     note_each(unknown_version_notes(host.facts))
     note_each(consistent_index_notes(host.facts))
     if host.name == cluster.diagnosis.survivor:
@@ -74,7 +75,7 @@ def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         "the host can become a member",
         otherwise="To leave this host out for now, list the other hosts under `rejoin:` in the inventory.",
     ):
-        require(check_can_be_member(host, cluster, authority))
+        require(uncorrected(cluster.run, check_can_be_member(host, cluster, authority)))
     note_each(authority.notes(host.etcd))
     with precondition("the host and the members that it joins can reach each other's peer port"):
         require(check_peer_ports(host, cluster))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from requorum.engine.run import Run
+from requorum.problems import Problem
 from requorum.procedures.abort import AbortProcedure
 from requorum.procedures.base import Procedure
 from requorum.procedures.recovery import RecoveryProcedure
@@ -28,3 +29,9 @@ class Procedures:
         """Those that the run carries out, under one confirmation."""
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
+
+
+def uncorrected(run: Run, problems: list[Problem]) -> list[Problem]:
+    """Return the preflight problems that no repair of this run is going to correct."""
+    corrected = {(code, host) for one in Procedures(run).repairs for code in one.corrects for host in one.work.hosts}
+    return [problem for problem in problems if (problem.code, problem.host) not in corrected]

@@ -37,6 +37,8 @@ class Repair(Procedure):
     """What an abort cannot undo, such as "compacting the history"."""
     no_return_step: ClassVar[str] = ""
     """The name of the test function that does so."""
+    corrects: ClassVar[Collection[str]] = ()
+    """The codes of the preflight problems that it corrects on its hosts, and that therefore do not stop the run."""
 
     terms = REPAIR
 

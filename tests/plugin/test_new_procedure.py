@@ -23,6 +23,7 @@ from requorum.procedures.repair import Repair
 class ClearAlarm(Repair):
     name, title = "alarm", "Clear the alarm"
     no_return, no_return_step = "clearing the alarm", "test_clear"
+    corrects = ("quota-too-small",)
 
     def find(self):
         return [name for name, facts in self.run.reached.items() if facts.api.status and facts.api.status.errors]
@@ -72,7 +73,16 @@ def test_undo(etcd):
 
 SHARED_STEPS = """
 from fake_steps import HERE, test_can_be_undone, test_look, test_survivor
-from requorum.api import ACTS, Role, operations, step
+from requorum.api import ACTS, Role, operations, precondition, step, uncorrected
+from requorum.problems import Problem
+
+
+@step(12, "Check the host", on=Role.REACHED, when=ACTS)
+def test_preflight(etcd, cluster):
+    other, quota = (Problem(code, etcd.name, "Found.") for code in ("not-root", "quota-too-small"))
+    with precondition("only the repair's own problem is waived, and only on its hosts"):
+        is_repaired = etcd.name in cluster.diagnosis.repairs[0].hosts
+        assert uncorrected(cluster.run, [other, quota]) == ([other] if is_repaired else [other, quota])
 
 
 @step(20, "Write the marker", on=Role.AFFECTED, when=ACTS)
