@@ -26,7 +26,7 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
-LIST_STATE_FILES = "ls /var/lib/requorum 2>/dev/null || true"
+LIST_STATE_FILES = "ls -I restored.json /var/lib/requorum 2>/dev/null || true"  # the record of a bump stays
 FLANNEL_START_TIME = f"systemctl show {flannel.UNIT} -p ExecMainStartTimestampMonotonic --value"
 DOCKER_START_TIME = "systemctl show docker.service -p ExecMainStartTimestampMonotonic --value"
 

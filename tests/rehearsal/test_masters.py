@@ -26,7 +26,7 @@ from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 TICKET = "# ticket 4711: reviewed"
-LIST_STATE_FILES = "ls /var/lib/requorum 2>/dev/null || true"
+LIST_STATE_FILES = "ls -I restored.json /var/lib/requorum 2>/dev/null || true"  # the record of a bump stays
 
 
 @pytest.fixture
@@ -109,7 +109,7 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
         assert text in planned.report.read_text(encoding="utf-8")
     done = run(lab)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[
-        "3 of 3 members", "Restart the node service on every node",
+        "3 of 3 members", "The revision was bumped",
         f"Nuage (ConfigMap kube-system/nuage-master-config). It does not list the member on {lab.hosts[2].name}",
         "An API server at 10.99.0.1 has a lease in etcd, but no reached master has that address",
     ])  # fmt: skip
