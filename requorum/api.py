@@ -9,6 +9,7 @@ from collections.abc import Collection
 
 from requorum import operations, procedures
 from requorum.changes import Change
+from requorum.changes.executor import Executor
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.health import (
@@ -91,27 +92,8 @@ from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin import (
-    ABORT,
-    ACTS,
-    ALWAYS,
-    ANSWERS,
-    FROM_SURVIVOR,
-    LOST,
-    QUORUM,
-    RESTORE,
-    Executor,
-    action,
-    becomes_true,
-    note,
-    postcondition,
-    precondition,
-    record_backup,
-    require,
-    step,
-    wait_for,
-    wait_until,
-)
+from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE
+from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.backups import (
     COPY_ADVICE,
     check_copy_intact,
@@ -123,8 +105,18 @@ from requorum.plugin.steps.backups import (
     save_snapshot,
 )
 from requorum.plugin.steps.failed_join import roll_back_join
-from requorum.plugin.steps.step import needs_lost_quorum, note_each, skip
-from requorum.plugin.steps.waiting import wait_until_writable
+from requorum.plugin.steps.step import (
+    action,
+    needs_lost_quorum,
+    note,
+    note_each,
+    postcondition,
+    precondition,
+    record_backup,
+    skip,
+    step,
+)
+from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until, wait_until_writable
 from requorum.problems import Problem
 from requorum.procedures.registry import uncorrected
 from requorum.runtimes.static_pod import probe as liveness_probe

@@ -188,6 +188,7 @@ class Roles:
         kubeadm = {name for name, facts in reached.items() if facts.advisor.restarts_on_edit}
         ordered = {order.host for order in self.orders}
         restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
+        pod = self._pod_without_quorum()
         marked = set(self.rollback_plan.hosts)
         bumped = {name for name in survivor if is_bump_pending(reached.get(name), diagnosis.bump_record)}
         return {
@@ -222,9 +223,9 @@ class Roles:
             Role.EDITABLE_SURVIVOR: survivor - kubeadm,
             Role.KUBEADM_MEMBERS: final & kubeadm,
             Role.EDITABLE_MEMBERS: final - kubeadm,
-            Role.FAILING_SURVIVOR: self._failing_survivor(),
+            Role.FAILING_SURVIVOR: survivor if pod and pod.advisor.is_killed_without_quorum(pod) else set(),
             Role.PROBED_MEMBERS: self._probed_members(),
-            Role.PROBED_SURVIVOR: self._probed_survivor(),
+            Role.PROBED_SURVIVOR: survivor if pod and pod.unit.probed and pod.unit.runtime.runs_at_boot else set(),
             Role.EMPTIED: self._emptied() | set(diagnosis.other_cluster),
             Role.EARLY_MASTERS: self._with_client(Role.MASTERS) if self._is_large and not bumped else set(),
             Role.MASTERS: self._with_client(Role.MASTERS),
@@ -271,15 +272,6 @@ class Roles:
             if name in self.diagnosis.members
             and (probe_needs_all_members(facts) or (facts.unit.probe_removed and facts.unit.runtime.runs_at_boot))
         }
-
-    def _probed_survivor(self) -> set[str]:
-        """Return the survivor if it is a pod with a liveness probe, which can never succeed without quorum."""
-        pod = self._pod_without_quorum()
-        return {pod.name} if pod and pod.unit.probed and pod.unit.runtime.runs_at_boot else set()
-
-    def _failing_survivor(self) -> set[str]:
-        pod = self._pod_without_quorum()
-        return {pod.name} if pod and pod.advisor.is_killed_without_quorum(pod) else set()
 
     def _emptied(self) -> set[str]:
         """Return the hosts that would bootstrap a new cluster while the survivor's pod is down.

@@ -109,9 +109,6 @@ class Run:
     """The values of the command-line options that procedures read, by name."""
 
     def __post_init__(self) -> None:
-        self._connect()
-
-    def _connect(self) -> None:
         self._step = StepLocal("")
         self._running: dict[str, str] = {}
         self.journal = Journal(self.folder / "journal.jsonl")
@@ -139,7 +136,7 @@ class Run:
 
     def __setstate__(self, state: dict[str, object]) -> None:
         self.__dict__.update(state)
-        self._connect()
+        self.__post_init__()
         if self.mode == "plan":
             self.make_model()
 

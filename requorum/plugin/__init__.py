@@ -1,10 +1,6 @@
 """The pytest plugin: the step API, step ordering, command-line options and terminal output."""
 
-from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.plugin.steps.assertions import require
-from requorum.plugin.steps.step import action, note, postcondition, precondition, record_backup, skip, step
-from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until
 
 # Sets of verdicts for `step(when=...)`.
 LOST = frozenset({Verdict.LOST})
@@ -23,26 +19,3 @@ ALWAYS = frozenset(Verdict)
 """Every verdict."""
 ABORT = frozenset[Verdict]()
 """No verdict: the step runs only with `--abort`."""
-
-__all__ = [
-    "ABORT",
-    "ACTS",
-    "ALWAYS",
-    "ANSWERS",
-    "FROM_SURVIVOR",
-    "LOST",
-    "QUORUM",
-    "RESTORE",
-    "Executor",
-    "action",
-    "becomes_true",
-    "note",
-    "postcondition",
-    "precondition",
-    "record_backup",
-    "require",
-    "skip",
-    "step",
-    "wait_for",
-    "wait_until",
-]

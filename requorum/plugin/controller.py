@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import pickle
 import signal
-import tempfile
 import threading
 import time
 from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import pytest
@@ -22,9 +20,10 @@ from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.lock import LockedError
 from requorum.engine.run import Run, new_run
+from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
-from requorum.plugin import options, signals
+from requorum.plugin import options, passwords, signals
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
@@ -39,7 +38,7 @@ from requorum.plugin.plans.writer import PlanWriter
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
-from requorum.plugin.untested_version import OPTION, refuse_untested_version, untested_version_note
+from requorum.plugin.untested_version import OPTION, UNTESTED_ADVICE, untested_version_note
 from requorum.procedures import inspection
 from requorum.procedures.base import Procedure
 from requorum.procedures.registry import Procedures
@@ -50,8 +49,8 @@ from requorum.remote import lock as hostlock
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
 
-WORKER_INPUT_KEY = "requorum_run"
-"""The key under which xdist passes the run to a worker."""
+WORKER_INPUT_KEY, WAL_KEY = "requorum_run", "requorum_wal"
+"""The keys under which xdist passes the run and the fetched WAL segments to a worker."""
 LOCK_SECONDS = 180.0
 """How long to wait for the workers of a killed run.
 
@@ -64,7 +63,8 @@ class Controller(StepRunner):
     """The plugin of the leading process: the only process, or xdist's controller."""
 
     def __init__(self, config: pytest.Config, mode: Mode, inventory: Inventory) -> None:
-        reports = self._reports_directory(config)
+        # `--collect-only` is not a run, so it leaves no directory.
+        reports = options.private_directory(config) if config.option.collectonly else options.reports_of(config)
         try:
             run = new_run(mode, inventory, reports, invocation.typed(), platforms_for(inventory))
         except OSError as error:
@@ -88,15 +88,6 @@ class Controller(StepRunner):
         self._plan_summary = ""
         self._evidence = Evidence(config, run, self._write)
         self._has_ended = self._has_last_block = False
-
-    @staticmethod
-    def _reports_directory(config: pytest.Config) -> Path:
-        """Return where the run's directory goes. `--collect-only` is not a run, so it gets a temporary one."""
-        if not config.option.collectonly:
-            return options.reports_of(config)
-        directory = tempfile.TemporaryDirectory(prefix="requorum-")
-        config.add_cleanup(directory.cleanup)
-        return Path(directory.name)
 
     @property
     def _procedure(self) -> Procedure:
@@ -169,9 +160,9 @@ class Controller(StepRunner):
             if breaking and not run.locked_by(breaking):
                 unlocked = f"No reachable host is locked, by run {breaking} or any other."
                 self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
-        if may_change and run.acts and not option.allow_untested_version:
-            refuse_untested_version(run)
         if note := untested_version_note(run):
+            if may_change and run.acts and not option.allow_untested_version:
+                raise NotConfirmedError(note, UNTESTED_ADVICE)
             needs = () if option.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
             self._write(labelled("untested", note, *needs), "bold")
         if self.mode == "plan" and run.acts:
@@ -211,8 +202,10 @@ class Controller(StepRunner):
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_configure_node(self, node: WorkerController) -> None:
-        """Pass the run to each worker: only the controller surveys."""
+        """Pass the run, its WAL segments and the logins to each worker: only the controller surveys and prompts."""
         node.workerinput[WORKER_INPUT_KEY] = pickle.dumps(self.run)
+        node.workerinput[WAL_KEY] = wal_cache.export()
+        node.workerinput[passwords.WORKER_INPUT_KEY] = passwords.export()
 
     # During the steps
 
@@ -351,7 +344,7 @@ class Controller(StepRunner):
             self.run.journal.add(self._last_record)
         except JournalError as error:
             self._write(labelled("error", "The outcome is missing from the journal.", *self._unshown(error)), "failed")
-        if self._follower is not None and self._follower.has_started:
+        if self._follower is not None:
             self._follower.stop()
         if not self._config.option.collectonly:
             self._evidence.finish(self._last_record)

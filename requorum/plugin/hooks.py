@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import gc
 import pickle
-import shutil
-import tempfile
 import warnings
 
 import pytest
@@ -20,20 +18,21 @@ from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.fixtures.v2_store import V2Store
+from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin import alluredir, options, passwords, signals
-from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
+from requorum.plugin.controller import WAL_KEY, WORKER_INPUT_KEY, Controller
 from requorum.plugin.output import progress_hooks
+from requorum.plugin.output.confirm import SITE_STEPS
 from requorum.plugin.plans import approval as plan_approval
 from requorum.plugin.plans import simulation as plan_simulation
-from requorum.plugin.scheduling import barriers, wal_cache
+from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.readiness import ReadinessRunner
 from requorum.plugin.scheduling.runner import StepRunner
-from requorum.plugin.site import steps as site_steps
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
 from requorum.plugin.state import RUN, run_of
@@ -65,8 +64,8 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     """Check the command line and activate the plugin, or leave pytest as it is."""
-    pickled = getattr(config, "workerinput", {}).get(WORKER_INPUT_KEY)
-    if pickled is not None:
+    workerinput = getattr(config, "workerinput", {})
+    if pickled := workerinput.get(WORKER_INPUT_KEY):
         # Ctrl-C can reach a worker during garbage collection. Nothing is lost, so no traceback is needed.
         warnings.simplefilter("ignore", pytest.PytestUnraisableExceptionWarning)
         # Reports cannot reach a killed controller. The journal has them, so do not print over the operator's prompt.
@@ -75,7 +74,7 @@ def pytest_configure(config: pytest.Config) -> None:
         progress_hooks.send_to_controller(config)
         # Safe to unpickle: our own controller has just sent it through a private pipe.
         run = pickle.loads(pickled)
-        wal_cache.share(config)
+        wal_cache.inherit(workerinput.pop(WAL_KEY))
         alluredir.take_over(config)
         if run.changes:
             run.share_lock()
@@ -95,8 +94,8 @@ def pytest_configure(config: pytest.Config) -> None:
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
     sites = _load_sites(config, mode, inventory)
     passwords.prepare(config, [inventory])
-    wal_cache.share(config)
-    _use_private_basetemp(config)
+    # In the default location, pytest first deletes what earlier sessions left. That can delay the verdict by minutes.
+    config.option.basetemp = config.option.basetemp or str(options.private_directory(config) / "workers")
     _activate(config, Controller(config, mode, inventory), sites)
 
 
@@ -109,17 +108,6 @@ def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> Site
     return sites
 
 
-def _use_private_basetemp(config: pytest.Config) -> None:
-    """Give the workers a temporary directory of their own.
-
-    In the default location, pytest first deletes what earlier sessions left in /tmp. That can delay the verdict by minutes.
-    """
-    if not config.option.basetemp:
-        directory = tempfile.mkdtemp(prefix="requorum-")
-        config.add_cleanup(lambda: shutil.rmtree(directory, ignore_errors=True))
-        config.option.basetemp = f"{directory}/workers"
-
-
 def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | None) -> None:
     options.refuse_without(config, (NAME, barriers.NAME))
     config._inicache["verbosity_assertions"] = 2  # never truncate a failure, even if pytest.ini is not in use
@@ -128,7 +116,7 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
     config.pluginmanager.register(steps, NAME)
     if sites:
         steps.sites = sites
-        site_steps.remember(steps.run, (step for site in sites.sites for step in site.steps.values()))
+        steps.run.local_state[SITE_STEPS] = [step for site in sites.sites for step in site.steps.values()]
         config.pluginmanager.register(sites)
         config.pluginmanager.register(AllureRecorder(steps.run))
     config.pluginmanager.register(ReadinessRunner(steps.run))

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import sys
+import tempfile
 from pathlib import Path
 from typing import Literal
 
@@ -41,18 +43,15 @@ _TESTINFRA = {
     "ansible_inventory": "--ansible-inventory", "force_ansible": "--force-ansible", "ssh_config": "--ssh-config",
     "ssh_extra_args": "--ssh-extra-args", "ssh_identity_file": "--ssh-identity-file", "nagios": "--nagios",
 }  # fmt: skip
-_RUNS_NOTHING = {
+_RUNS_NOTHING = "No step would run, yet all would count as passed. Use --collect-only to list the steps."
+_REFUSED = {
+    **{name: (flag, "The inventory lists the hosts and says how to reach them.") for name, flag in _TESTINFRA.items()},
     "cacheshow": ("--cache-show", "There is no pytest cache to show. Past runs are in reports/."),
-    "setupplan": (
-        "--setup-plan",
-        "No step would run, yet all would count as passed. Use --collect-only to list the steps.",
-    ),
-    "setuponly": (
-        "--setup-only",
-        "No step would run, yet all would count as passed. Use --collect-only to list the steps.",
-    ),
+    "setupplan": ("--setup-plan", _RUNS_NOTHING),
+    "setuponly": ("--setup-only", _RUNS_NOTHING),
+    "pastebin": ("--pastebin", "It would publish the names and addresses of your hosts."),
 }
-"""Options that show something without running tests, with the reason for refusing each."""
+"""Options that are refused in every mode, each with the reason."""
 _MODE_FLAGS: dict[str, Mode] = {"--preconditions": "preconditions", "--plan": "plan", "--abort": "abort"}
 """Requorum's options that select a mode."""
 _VALUES = ("inventory", "confirm", "break-lock", "reports", "plan-file", "reason", "restore")
@@ -173,16 +172,13 @@ def _place_of(path: Path) -> Literal["runbook", "checks", "elsewhere"]:
 def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
     """Return the mode of this run. Raises UsageError for any option that does not fit it."""
     option = config.option
-    refuse_without_needed(config)
+    refuse_without(config, _REQUIRED_PLUGINS)
     if sys.flags.optimize or config.option.assertmode == "plain":
         raise usage_error(
             "python -O, PYTHONOPTIMIZE and --assert=plain are refused.",
             "They turn off or degrade assertions, so every precondition could pass.",
         )
-    for name, flag in _TESTINFRA.items():
-        if getattr(option, name, None):
-            raise usage_error(f"{flag} is refused.", "The inventory lists the hosts and says how to reach them.")
-    for name, (flag, why) in _RUNS_NOTHING.items():
+    for name, (flag, why) in _REFUSED.items():
         if getattr(option, name, None):
             raise usage_error(f"{flag} is refused.", why)
     _refuse_other_machines(config)
@@ -195,8 +191,6 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         )
     if option.forks < 1:
         raise usage_error(f"--forks {option.forks} would check no cluster.", "Give at least 1, or omit the option.")
-    if getattr(option, "pastebin", None):
-        raise usage_error("--pastebin is refused.", "It would publish the names and addresses of your hosts.")
     if option.reason is not None and not option.reason.strip():
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
@@ -227,41 +221,29 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
                 "--break-lock needs the name of a run.",
                 f"The refusal, or {invocation.name('plan')}, shows which run holds the lock.",
             )
-    if dry_run:
+    if dry_run or not (part := selection_of(config)):
         return mode
-    for name, flag in _SUBSETS.items():
-        if getattr(option, name, None):
-            raise usage_error(
-                f"{flag} is refused for a run that changes hosts.",
-                "A recovery must run every step, in order.",
-                f"You can use {flag} with --preconditions, {invocation.name('plan')}, --collect-only "
-                f"and {invocation.name('checks')}.",
-            )
-    parts = [arg for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
-    if parts:
-        whole = "Omit that path." if invocation.is_command() else "Use `pytest runbook/`."
+    if part in _SUBSETS.values():
         raise usage_error(
-            f"{parts[0]} is only part of the runbook.",
-            "A recovery must run every step, in order. " + whole,
+            f"{part} is refused for a run that changes hosts.",
+            "A recovery must run every step, in order.",
+            f"You can use {part} with --preconditions, {invocation.name('plan')}, --collect-only "
+            f"and {invocation.name('checks')}.",
         )
-    return mode
+    whole = "Omit that path." if invocation.is_command() else "Use `pytest runbook/`."
+    raise usage_error(f"{part} is only part of the runbook.", f"A recovery must run every step, in order. {whole}")
 
 
 def selection_of(config: pytest.Config) -> str:
     """Return the option or path that may leave out steps of the runbook; empty if there is none."""
     flags = [flag for name, flag in _SUBSETS.items() if getattr(config.option, name, None)]
-    parts = [arg for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
+    parts = [arg or "." for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
     return next(iter([*flags, *parts]), "")
 
 
 def _is_given(config: pytest.Config, name: str) -> bool:
     """Return whether an option was given, even with an empty value."""
     return config.getoption(f"--{name}") is not None
-
-
-def refuse_without_needed(config: pytest.Config) -> None:
-    """Raise UsageError if a required pytest plugin is disabled."""
-    refuse_without(config, _REQUIRED_PLUGINS)
 
 
 def refuse_without(config: pytest.Config, plugins: tuple[str, ...]) -> None:
@@ -345,9 +327,7 @@ def inventory_of(config: pytest.Config) -> Inventory:
 def snapshot_of(config: pytest.Config) -> str:
     """Return the value of --restore; empty if there is none. An abort ignores it, so it works without the snapshot."""
     given: str = config.option.restore or ""
-    if config.option.abort:
-        return ""
-    return os.path.expanduser(given) if given.startswith("~") else given  # no shell expands `--restore=~/x`
+    return "" if config.option.abort else os.path.expanduser(given)  # no shell expands `--restore=~/x`
 
 
 def _shared_options(config: pytest.Config) -> list[str]:
@@ -363,3 +343,10 @@ def reports_of(config: pytest.Config) -> Path:
     if chosen or invocation.is_command() or bundle.IS_INSTALLED:
         return (config.invocation_params.dir / (chosen or "reports")).resolve()
     return PROJECT / "reports"
+
+
+def private_directory(config: pytest.Config) -> Path:
+    """Return a new temporary directory, which is removed when pytest exits."""
+    directory = tempfile.mkdtemp(prefix="requorum-")
+    config.add_cleanup(lambda: shutil.rmtree(directory, ignore_errors=True))
+    return Path(directory)

@@ -8,7 +8,7 @@ import subprocess
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -18,13 +18,9 @@ from requorum.remote import credentials
 from requorum.remote.etcd_login import collect_passwords
 from requorum.remote.prepare import prepare_logins
 
-if TYPE_CHECKING:
-    from xdist.workermanage import WorkerController
-
-_WORKER_INPUT_KEY = "requorum_logins"
+WORKER_INPUT_KEY = "requorum_logins"
 _PIPE_VARIABLE = "REQUORUM_LOGINS_FD"
 """The number of the descriptor from which a child run reads its parent's logins."""
-_WORKERS_PLUGIN = "requorum-logins"
 _INHERITED = pytest.StashKey[bool]()
 
 
@@ -33,7 +29,7 @@ def receive(config: pytest.Config) -> None:
 
     Call this before any child process starts, so that none inherits a password.
     """
-    state = getattr(config, "workerinput", {}).pop(_WORKER_INPUT_KEY, None)
+    state = getattr(config, "workerinput", {}).pop(WORKER_INPUT_KEY, None)
     if descriptor := os.environ.pop(_PIPE_VARIABLE, ""):
         with open(int(descriptor), "rb") as pipe:
             state = credentials.Secret(pipe.read())
@@ -52,8 +48,6 @@ def receive(config: pytest.Config) -> None:
 
 def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
     """Ask for what the logins to these hosts and to etcd need, unless the parent process has. Raises UsageError."""
-    if not config.pluginmanager.has_plugin(_WORKERS_PLUGIN):
-        config.pluginmanager.register(_Workers(), _WORKERS_PLUGIN)
     if config.stash.get(_INHERITED, False) or options.IN_FLEET in config.stash:
         return
     try:
@@ -75,7 +69,7 @@ def start_child(
 
     def send() -> None:
         with suppress(BrokenPipeError), open(writer, "wb") as pipe:  # the child reports its own early exit
-            pipe.write(_state())
+            pipe.write(export())
 
     threading.Thread(target=send, daemon=True).start()
     try:
@@ -85,14 +79,6 @@ def start_child(
         os.close(reader)
 
 
-def _state() -> bytes:
+def export() -> bytes:
+    """Return the logins for `receive` in a child process or a worker."""
     return pickle.dumps((credentials.current(), dict(ssh_config.lookups)))
-
-
-class _Workers:
-    """The plugin that passes the logins to xdist's workers."""
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_configure_node(self, node: WorkerController) -> None:
-        """Add the logins to what the worker receives when it starts."""
-        node.workerinput[_WORKER_INPUT_KEY] = _state()

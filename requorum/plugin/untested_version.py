@@ -5,9 +5,12 @@ from __future__ import annotations
 from requorum import bundle
 from requorum.engine.run import Run
 from requorum.etcd.versions import capabilities
-from requorum.plugin.output.confirm import NotConfirmedError
 
 OPTION = "--allow-untested-version"
+UNTESTED_ADVICE = (
+    f"To continue at your own risk, add {OPTION}. Every check and backup still applies.\n"
+    f"To rehearse your own binaries first, see {bundle.shown('docs/design/testing.md')}."
+)
 
 
 def untested_version_note(run: Run) -> str:
@@ -20,13 +23,3 @@ def untested_version_note(run: Run) -> str:
                 hosts.setdefault(version, []).append(name)
     found = "; ".join(f"{version} on {', '.join(names)}" for version, names in hosts.items())
     return f"Requorum has not been rehearsed with this version of etcd: {found}." if hosts else ""
-
-
-def refuse_untested_version(run: Run) -> None:
-    """Raise NotConfirmedError if a host has an untested etcd version."""
-    if note := untested_version_note(run):
-        raise NotConfirmedError(
-            note,
-            f"To continue at your own risk, add {OPTION}. Every check and backup still applies.\n"
-            f"To rehearse your own binaries first, see {bundle.shown('docs/design/testing.md')}.",
-        )

@@ -13,6 +13,7 @@ from requorum.engine.run import Run
 from requorum.etcd.bump import Bump
 from requorum.procedures.base import Item
 
+FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
 _OTHER_CLUSTER = "Discard"
 """The label of what another cluster contains. Its clients may keep writing."""
 _PROTECTION = "Protect"
@@ -29,7 +30,7 @@ def membership_changes(run: Run) -> Iterator[Item]:
     yield "Data loss", diagnosis.loss
     if diagnosis.bump and (run.hosts(Role.BUMPED) or not diagnosis.bump.amount):  # not if it has been made already
         yield REVISION, bump_notice(diagnosis.bump)
-    yield from _about(
+    yield from about(
         diagnosis.rejoined,
         "Rejoined",
         "It restored the quorum without its data, so clients may have seen writes that are lost. The cluster will be "
@@ -68,7 +69,7 @@ def second_cluster(run: Run) -> Iterator[Item]:
         yield "Warning", warning + (alternative if run.marker.bump and run.hosts(Role.BUMPED) else "")
 
 
-def _about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
+def about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
     """Return an item that lists hosts and says what will happen to them; nothing if there are no hosts."""
     return [(label, f"{', '.join(hosts)}. {text}")] if hosts else []
 
@@ -76,7 +77,7 @@ def _about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
 def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
     """Yield what the cluster contains that emptied hosts have bootstrapped, and what will happen to it."""
     yield from ((_OTHER_CLUSTER, text) for text in diagnosis.other_cluster_contents)
-    yield from _about(
+    yield from about(
         diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
     )
     if diagnosis.is_survivor_exposed:
@@ -91,24 +92,24 @@ def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
 def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     """Yield the hosts that will be fenced, are unreachable, or will lose their member."""
     to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
-    yield from _about(to_fence, "Fence", "etcd will stay stopped there, even across reboots, until the host rejoins.")
+    yield from about(to_fence, "Fence", FENCE_NOTICE)
     if not to_fence:
         yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
-    yield from _about(
+    yield from about(
         [name for name in run.inventory.host_names if name not in run.reached],
         "No SSH",
         "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
     )
     yield from unreachable_client_hosts(run)
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
-    yield from _about(removed, "Remove", "These entries will be removed from the member list.")
+    yield from about(removed, "Remove", "These entries will be removed from the member list.")
     yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
 
 
 def unreachable_client_hosts(run: Run) -> list[Item]:
     """Return the client-only hosts that this run cannot update."""
     later = "A later run will update the etcd endpoints there once the host is back."
-    return _about(run.unreachable_client_hosts, "No SSH", later)
+    return about(run.unreachable_client_hosts, "No SSH", later)
 
 
 def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
@@ -121,7 +122,7 @@ def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
         (emptied, "Emptied", "etcd started there by itself and contains no data."),
     ):  # fmt: skip
         first = "" if all(_is_fenced(run, name) for name in hosts) else " Fencing will come first."
-        yield from _about(hosts, label, text + first)
+        yield from about(hosts, label, text + first)
 
 
 def _moves(run: Run) -> Iterator[Item]:
@@ -138,9 +139,9 @@ def _is_fenced(run: Run, name: str) -> bool:
 
 def _joins(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     new = run.hosts(Role.NEW_MEMBERS)
-    yield from _about(new, "Rejoin", "Old data there will be moved aside, never deleted.")
+    yield from about(new, "Rejoin", "Old data there will be moved aside, never deleted.")
     listed = [name for name in diagnosis.joiners if name not in new]
-    yield from _about(listed, "Rejoin", "Already in the member list. etcd will start with the data that is there.")
+    yield from about(listed, "Rejoin", "Already in the member list. etcd will start with the data that is there.")
     for order in run.orders():
         if not order.problems:
             issued = f"New certificates ({', '.join(order.kinds)}) will be signed on {order.authority}."
@@ -153,11 +154,11 @@ def _runtime_changes(run: Run) -> Iterator[Item]:
     restarted = run.hosts(Role.PROBED_SURVIVOR)
     running = [name for name in run.hosts(Role.PROBED_MEMBERS) if run.reached[name].unit.probed]
     stopped = [n for n in run.hosts(Role.PODS) if run.reached[n].unit.probed and n not in (*running, *restarted)]
-    yield from _about(
+    yield from about(
         restarted, "Pods", f"etcd will restart without its liveness probe before its data is copied. {restore}"
     )
-    yield from _about(stopped, "Pods", f"The liveness probe will be removed while etcd is stopped. {restore}")
-    yield from _about(
+    yield from about(stopped, "Pods", f"The liveness probe will be removed while etcd is stopped. {restore}")
+    yield from about(
         running,
         "Pods",
         "The liveness probe fails unless every member is up. It will be removed before a host joins and restored at the "
@@ -167,4 +168,4 @@ def _runtime_changes(run: Run) -> Iterator[Item]:
     units = {name: run.reached[name].unit for name in staying if name in run.reached}
     disabled = [name for name, unit in units.items() if unit.file_state == "disabled" and unit.runtime.runs_at_boot]
     names = ", ".join(sorted({units[name].runtime.short for name in disabled}))
-    yield from _about(disabled, "At boot", f"The unit {names} is disabled there and will be enabled.")
+    yield from about(disabled, "At boot", f"The unit {names} is disabled there and will be enabled.")

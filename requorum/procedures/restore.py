@@ -154,7 +154,7 @@ class RestoreProcedure(Procedure):
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         """Yield the start of the restored cluster."""
-        if _has_started(self.run):
+        if has_restore_started(list(self.run.reached.values())):
             passed = "The point of no return has passed: the restored cluster was started."
             yield "", f"{passed} This restore cannot be rolled back."
         else:
@@ -199,11 +199,6 @@ class RestoreProcedure(Procedure):
         return f"It restores {self._restore.source}." if self._restore else "", "same state"
 
 
-def _has_started(run: Run) -> bool:
-    """Return whether an earlier run has passed the restore's point of no return."""
-    return has_restore_started(list(run.reached.values()))
-
-
 def _contents(snapshot: Snapshot) -> str:
     """Return the revision and the number of keys."""
     return f"Revision {snapshot.revision}, {_keys(snapshot.key_count, 'key')}"
@@ -238,20 +233,17 @@ def _v2_loss(run: Run) -> str:
 def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
     """Yield what the confirmation says about the new cluster."""
     hosts = ", ".join(run.current_diagnosis.members)
-    if _has_started(run):
+    if has_restore_started(list(run.reached.values())):
         yield "Restore", f"{hosts}. The restored data is in place. etcd will be started where it is not running."
     else:
         yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
         yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
     if bump := run.bump:
         yield consequences.REVISION, consequences.bump_notice(bump)
-    if away := [name for name in run.inventory.host_names if name not in run.reached]:
-        yield "No SSH", f"{', '.join(away)}. A later run will add each host that is back."
-    if fenced := [name for name in run.current_diagnosis.others if name not in restore.hosts]:
-        yield (
-            "Fence",
-            f"{', '.join(fenced)}. etcd will stay stopped there, even across reboots, until the host rejoins.",
-        )
+    away = [name for name in run.inventory.host_names if name not in run.reached]
+    yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")
+    fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]
+    yield from consequences.about(fenced, "Fence", consequences.FENCE_NOTICE)
 
 
 def _as_text(moment: float | None) -> str:

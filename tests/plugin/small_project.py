@@ -117,7 +117,7 @@ from pathlib import Path
 
 from requorum.changes import Change, ChangeFailedError
 from requorum.remote import ConnectionLostError
-from requorum.plugin import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
+from requorum.api import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
 
 HERE = Path(__file__).parent.parent
 FAULTS = json.loads(os.environ.get("FAULTS", "{}"))

@@ -11,7 +11,7 @@ from tests.plugin.small_project import Project
 
 STEPS = """
 import pytest
-from requorum.plugin import LOST, precondition, skip, step
+from requorum.api import LOST, precondition, skip, step
 
 
 @step(11, "In a phase", on="survivor", when=LOST)

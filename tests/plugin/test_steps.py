@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.api import action, note, postcondition, precondition
 from requorum.audit.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
 from requorum.changes import Change
 from requorum.changes.executor import Executor
@@ -18,7 +19,6 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.inventory import load
-from requorum.plugin import action, note, postcondition, precondition
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
 from tests.plugin.small_project import ORDER, Project

@@ -176,20 +176,7 @@ def _explain_unfenced(host: EtcdHost, run: Run) -> list[str]:
     return [] if facts.fenced else [f"{host.name} is reachable now. A rerun reports which cluster it belongs to."]
 
 
-class ReturnedMember(EtcdMember):
-    """etcd on a host that was unreachable in the survey and has been surveyed since."""
-
-    def __init__(self, run: Run, facts: HostFacts) -> None:
-        super().__init__(run, facts.name)
-        self._facts = facts
-
-    @property
-    def surveyed(self) -> HostFacts:
-        """The facts that were read when the host came back."""
-        return self._facts
-
-
-def returned_stale_members(cluster: Cluster) -> list[ReturnedMember]:
+def returned_stale_members(cluster: Cluster) -> list[EtcdMember]:
     """Lock and return the hosts of removed members that were unreachable in the survey and are reachable now.
 
     The result is empty in a read-only run, and if the new verdict does not allow any change. A host whose output cannot be
@@ -207,7 +194,7 @@ def returned_stale_members(cluster: Cluster) -> list[ReturnedMember]:
     returned = [facts for name, facts in survey.items() if name in names and isinstance(facts, HostFacts)]
     for facts in returned:
         _lock(run, facts)
-    return [ReturnedMember(run, facts) for facts in returned]
+    return [EtcdMember(run, facts.name, facts) for facts in returned]
 
 
 def _survey_again(run: Run) -> Survey:

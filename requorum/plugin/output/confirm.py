@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from typing import cast
 
 import pytest
 
@@ -15,12 +16,14 @@ from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.screen import Write
 from requorum.plugin.output.uncaptured import uncaptured
 from requorum.plugin.signals import STOP_SIGNALS
-from requorum.plugin.site import steps as site_steps
+from requorum.plugin.steps.step import Step
 from requorum.procedures import inspection
 from requorum.procedures.base import Item
 from requorum.procedures.consequences import NOT_BINDING
 from requorum.procedures.registry import Procedures
 
+SITE_STEPS = "site steps"
+"""Their key in `Run.local_state`. The confirmation lists them before pytest collects them."""
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
 
@@ -59,7 +62,9 @@ def _binding_consequences(run: Run) -> list[Item]:
 
 def _items(run: Run) -> Iterator[Item]:
     """Yield what the procedures, the platforms and the site steps will do, and what can be undone."""
-    procedures, steps = Procedures(run), site_steps.applicable(run)
+    procedures = Procedures(run)
+    defined = sorted(cast("list[Step]", run.local_state.get(SITE_STEPS, [])), key=lambda step: step.number)
+    steps = [step for step in defined if procedures.leading.selects(step.when) and (not step.on or run.hosts(step.on))]
     for procedure in procedures.active:
         yield from procedure.consequences()
     yield from run.planned_client_changes()

@@ -85,11 +85,6 @@ class Follower:
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._follow, name="requorum-terminal", daemon=True)
 
-    @property
-    def has_started(self) -> bool:
-        """Whether `start` was called."""
-        return self._thread.ident is not None
-
     def start(self) -> None:
         """Start following the journal."""
         self._thread.start()
@@ -97,7 +92,8 @@ class Follower:
     def stop(self) -> None:
         """Print the remaining entries and stop."""
         self._stopping.set()
-        self._thread.join()
+        if self._thread.is_alive():
+            self._thread.join()
 
     def _follow(self) -> None:
         is_last_pass = False

@@ -36,7 +36,7 @@ def at_start(planned: Basis, now: Basis) -> list[str]:
     if (planned.survivor, planned.verdict) == (now.survivor, now.verdict):
         lines += _changed(f"The last WAL entry of {now.survivor}", planned.last_wal_index, now.last_wal_index)
         if finished := sorted(set(now.finished_recoveries) - set(planned.finished_recoveries)):
-            host = now.survivor or _restored(now)[0]
+            host = now.survivor or next(name for name, roles in now.roles.items() if RESTORED in roles)
             lines.append(f"A recovery has finished since the plan was made: {host} has its {finished[-1]}.")
     return [*lines, *_site_files(planned, now)]
 
@@ -80,10 +80,6 @@ def _on_resumed_restore(planned: Basis, now: Basis) -> list[str]:
 
 def _snapshot(planned: Basis, now: Basis) -> list[str]:
     return _changed("The SHA-256 of the snapshot", planned.snapshot or "no restore", now.snapshot or "no restore")
-
-
-def _restored(basis: Basis) -> list[str]:
-    return [host for host, roles in basis.roles.items() if RESTORED in roles]
 
 
 def in_changes(planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -> list[str]:

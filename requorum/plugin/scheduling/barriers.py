@@ -10,14 +10,12 @@ or with a call of `on_not_run` if the run was stopped.
 from __future__ import annotations
 
 import os
-import shutil
-import tempfile
 from collections.abc import Callable, Generator, Iterable, Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 import pytest
 
+from requorum.plugin.options import private_directory
 from requorum.plugin.scheduling import ordering
 from requorum.plugin.scheduling.ordering import Placed, PlaceOf
 from requorum.plugin.scheduling.permits import CONTROLLER, DIRECTORY, Gate, Permits
@@ -276,9 +274,7 @@ class Barriers:
 
     def _get_permits(self) -> Permits:
         if self._permits is None:
-            directory = Path(tempfile.mkdtemp(prefix="requorum-"))
-            self._config.add_cleanup(lambda: shutil.rmtree(directory))
-            self._permits = Permits(directory)
+            self._permits = Permits(private_directory(self._config))
         return self._permits
 
     @pytest.hookimpl(optionalhook=True)

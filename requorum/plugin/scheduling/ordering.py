@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import itertools
-import json
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 import pytest
 
@@ -75,15 +74,3 @@ def groups_of(plan: Sequence[Placed]) -> tuple[tuple[int, ...], ...]:
         else:
             groups.extend((index,) for index in members)
     return tuple(groups)
-
-
-def as_json(plan: Sequence[Placed]) -> str:
-    """Return the plan as JSON, which is how a worker passes it to the controller."""
-    return json.dumps([asdict(placed) for placed in plan])
-
-
-def from_json(text: str) -> tuple[Placed, ...]:
-    """Return the plan that `as_json` wrote."""
-    return tuple(
-        Placed(fields["nodeid"], tuple(fields["location"]), Place(**fields["place"])) for fields in json.loads(text)
-    )

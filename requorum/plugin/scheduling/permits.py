@@ -8,6 +8,7 @@ only once, so no item starts twice in any process.
 from __future__ import annotations
 
 import os
+import pickle
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -43,11 +44,12 @@ class Permits:
 
     def write_plan(self, worker: str, plan: Sequence[Placed]) -> None:
         """Save a worker's plan for the controller. Call this before xdist reports the end of the collection."""
-        (self.directory / f"plan-{worker}.json").write_text(ordering.as_json(plan))
+        (self.directory / f"plan-{worker}").write_bytes(pickle.dumps(plan))
 
     def read_plan(self, worker: str) -> tuple[Placed, ...]:
         """Return the plan that `worker` saved. Raises FileNotFoundError if there is none."""
-        return ordering.from_json((self.directory / f"plan-{worker}.json").read_text())
+        # Safe to unpickle: our own worker has just written it in a private directory.
+        return tuple(pickle.loads((self.directory / f"plan-{worker}").read_bytes()))
 
 
 class Gate:

@@ -272,7 +272,7 @@ class _Phase:
     phase: Phase
     default_advice = INSPECT_HOST
 
-    def __init__(self, text: str, otherwise: str) -> None:
+    def __init__(self, text: str, *, otherwise: str = "") -> None:
         self.text, self.otherwise = text, otherwise
 
     def _begin(self) -> StepContext:
@@ -360,7 +360,7 @@ class _Phase:
 
 def fail_outside_phases(title: str, error: BaseException) -> None:
     """Raise StepFailedError for an error that a site step raised outside its phases, as if a phase had failed."""
-    context, phase = current_step(), _Phase(title, "")
+    context, phase = current_step(), _Phase(title)
     phase.phase = "postcondition" if context.action_began else "precondition"
     phase._finish(error, "changed, but not as required" if context.action_began else "nothing changed")
 
@@ -378,7 +378,7 @@ class precondition(_Phase):  # noqa: N801 (used like a function)
     default_advice = FIX_AND_RERUN
 
     def __init__(self, text: str, *, after: float | None = None, otherwise: str = "") -> None:
-        super().__init__(text, otherwise)
+        super().__init__(text, otherwise=otherwise)
         self.after = after
 
     def __enter__(self) -> None:
@@ -419,7 +419,7 @@ class action(_Phase):  # noqa: N801 (used like a function)
     phase: Phase = "action"
 
     def __init__(self, text: str, *, otherwise: str = "", rollback: Rollback | None = None) -> None:
-        super().__init__(text, otherwise)
+        super().__init__(text, otherwise=otherwise)
         self.rollback = rollback
         self._body = ExitStack()
         self._site: SiteAction | None = None
@@ -472,9 +472,6 @@ class postcondition(_Phase):  # noqa: N801 (used like a function)
     """
 
     phase: Phase = "postcondition"
-
-    def __init__(self, text: str, *, otherwise: str = "") -> None:
-        super().__init__(text, otherwise)
 
     def __enter__(self) -> None:
         context = current_step()

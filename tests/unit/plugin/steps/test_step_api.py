@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.records import WaitBegan
 from requorum.engine.run import Run
-from requorum.plugin import becomes_true, precondition, require, wait_for, wait_until
 from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
