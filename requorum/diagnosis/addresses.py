@@ -163,8 +163,7 @@ def is_stalled(reached: Collection[HostFacts]) -> bool:
 
 def _has_run(facts: HostFacts) -> bool:
     """Return whether etcd is running, or was until a recovery stopped it."""
-    baseline = facts.marker.found if facts.marker else None
-    return bool(facts.processes) or (baseline is not None and baseline.starts)
+    return bool(facts.processes) or (facts.baseline is not None and facts.baseline.starts)
 
 
 def _configured_hosts(conf: EtcdConfig) -> list[str]:
@@ -293,16 +292,13 @@ def obstacles(hosts: Hosts, survivor: str, staying: Collection[str]) -> list[Pro
     problems = [_unknown_address(facts, move, hosts) for facts, move in moved if not move.new]
     problems += [problem for facts, move in moved for problem in _check_editable(facts, move)]
     reached = {facts.name: facts for facts in hosts.reached}
+    has_ca = any(facts.ca.there for facts in hosts.reached)
     renewing = [facts.name for facts, move in moved if move.certificates]
     for order in certificate_orders(hosts.inventory, reached, survivor, renewing, {}):
         if order.problems:
             problems += [_certificate_problem(reached[order.host], order.kinds)]
-            problems += [one for one in order.problems if one.code != "ca-unavailable" or _has_ca(hosts)]
+            problems += [one for one in order.problems if one.code != "ca-unavailable" or has_ca]
     return problems
-
-
-def _has_ca(hosts: Hosts) -> bool:
-    return any(facts.ca.there for facts in hosts.reached)
 
 
 def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
@@ -318,7 +314,7 @@ def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
 
 def _unknown_address(facts: HostFacts, move: Move, hosts: Hosts) -> Problem:
     own = ", ".join(address for address in facts.machine.addresses if _is_routable(address)) or "none"
-    settings = [move.written.locate(name) for name in ADDRESS_SETTINGS if _has_old(move, name)]
+    settings = _locate_addresses(move.written, move.old)
     return Problem(
         "new-address-unknown",
         facts.name,
@@ -326,7 +322,7 @@ def _unknown_address(facts: HostFacts, move: Move, hosts: Hosts) -> Problem:
         f"{hosts.inventory.host(facts.name).address}, does not determine the replacement. Its addresses are: {own}.",
         lines(
             f"Set `address:` for {facts.name} under etcd.hosts to the address that etcd is to use.",
-            f"If etcd is to use several, or SSH cannot use that one, write them into {', '.join(settings)}.",
+            f"If etcd is to use several, or SSH cannot use that one, write them into {settings}.",
             RERUN,
         ),
     )
@@ -336,8 +332,9 @@ def _is_routable(address: str) -> bool:
     return not (_is_anywhere(address) or ip_address(address).is_link_local)
 
 
-def _has_old(move: Move, setting: str) -> bool:
-    return bool(set(_hosts(split_urls(move.written.get(setting)))) & set(move.old))
+def _locate_addresses(conf: EtcdConfig, addresses: Collection[str]) -> str:
+    settings = (one for one in ADDRESS_SETTINGS if set(_hosts(split_urls(conf.get(one)))) & set(addresses))
+    return ", ".join(map(conf.locate, settings))
 
 
 def _certificate_problem(facts: HostFacts, kinds: Iterable[str]) -> Problem:
@@ -360,11 +357,9 @@ def cannot_listen(outage: Outage) -> list[Problem]:
     problems = []
     for facts in (facts for facts in outage.hosts.current if facts.name in outage.intact):
         if missing := missing_listen_addresses(facts):
-            conf = facts.conf
-            settings = [one for one in ADDRESS_SETTINGS if set(_hosts(split_urls(conf.get(one)))) & set(missing)]
             remedy = lines(
-                f"Give the host that address again, or put its new one into {', '.join(map(conf.locate, settings))}.",
-                f"Its peers must reach it at {', '.join(conf.peer_urls)}.",
+                f"Give the host that address again, or put its new one into {_locate_addresses(facts.conf, missing)}.",
+                f"Its peers must reach it at {', '.join(facts.conf.peer_urls)}.",
             )
             summary = f"etcd is to listen on {', '.join(missing)}, which the host does not have."
             problems.append(Problem("listen-address-missing", facts.name, summary, remedy))

@@ -18,7 +18,7 @@ from requorum.diagnosis.endpoints import (
 from requorum.diagnosis.hazards.blockers import duplicate_machines
 from requorum.diagnosis.preflight.hosts import not_root
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
@@ -48,7 +48,7 @@ def add_client_hosts(inventory: Inventory, survey: Survey, client_hosts: ClientS
 
     A healthy cluster becomes unfinished if work is pending there. Two inventory names for one machine are refused.
     """
-    members = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    members = reached_hosts(survey)
     reached = [facts for facts in client_hosts.values() if isinstance(facts, ClientHostFacts)]
     if duplicates := duplicate_machines(reached, members, inventory.all_names):
         return replace(found.refused(duplicates), verdict=Verdict.UNPROVEN)
@@ -72,8 +72,7 @@ def _pending_work(inventory: Inventory, survey: Survey, client_hosts: ClientSurv
     pending = pending_on_clients(reached, hosts_of(survivor.api.members.members, known), known, whole=not found.missing)
     return pending + [
         f"{name} was unreachable when a new cluster was forced on {facts.name}. Its etcd clients must be restarted."
-        for facts in survey.values()
-        if isinstance(facts, HostFacts)
+        for facts in reached_hosts(survey)
         for name in facts.unreachable_at_force
         if not isinstance(client_hosts.get(name, survey.get(name)), UnreachableHost | None)
     ]
@@ -84,8 +83,7 @@ def _dropped_hosts(inventory: Inventory, survey: Survey) -> list[str]:
     return [
         f"{name} was unreachable when a new cluster was forced on {facts.name}, and is not in this inventory. "
         "Restart its etcd clients by hand, or add it to the inventory again."
-        for facts in survey.values()
-        if isinstance(facts, HostFacts)
+        for facts in reached_hosts(survey)
         for name in facts.unreachable_at_force
         if name not in inventory.all_names
     ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member, MemberList
 from requorum.facts.client_host import AnyFacts
@@ -22,7 +23,7 @@ a question, but it is never kept.
 """
 
 
-def host_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost]) -> HostAddresses:
+def host_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
     """Return every name and address by which each etcd host is known, including its member's name."""
     known: dict[str, str] = {}
     for host in inventory.etcd.hosts:
@@ -32,7 +33,7 @@ def host_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | Unreac
             names |= {facts.machine.hostname, *map(host_of, (*facts.conf.client_urls, *facts.conf.peer_urls))}
         known |= {name.lower(): host.name for name in names if name}
     known = {**_unreachable_addresses(inventory, survey), **known}
-    moves = (facts.move for facts in survey.values() if isinstance(facts, HostFacts) and facts.move)
+    moves = (facts.move for facts in reached_hosts(survey) if facts.move)
     former = {address: "" for move in moves for address in move.former}
     return {**_hosts_by_member_name(survey, known), **former, **known}
 
@@ -44,13 +45,13 @@ def _peers(facts: HostFacts) -> list[tuple[str, str]]:
     return [*facts.conf.initial_cluster, *((one.name, url) for one in listed for url in one.peer_urls)]
 
 
-def _unreachable_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost]) -> HostAddresses:
+def _unreachable_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
     """Return the addresses that the reached members have for unreachable hosts, matched by member name.
 
     An inventory need not give addresses, while installers write only addresses into peer URLs. An address that would belong
     to two hosts is left out.
     """
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     pairs = {
         (host_of(url), match_host_name(name, inventory.host_names)) for facts in reached for name, url in _peers(facts)
     }
@@ -59,13 +60,13 @@ def _unreachable_addresses(inventory: Inventory, survey: Mapping[str, HostFacts 
     return {address: host for address, host in pairs if counts[address] == 1}
 
 
-def _hosts_by_member_name(survey: Mapping[str, HostFacts | UnreachableHost], known: HostAddresses) -> HostAddresses:
+def _hosts_by_member_name(survey: Survey, known: HostAddresses) -> HostAddresses:
     """Return the hosts by member name. Installers often use the full host name as both member name and endpoint.
 
     A reached host's own setting counts; for an unreachable host, what the others call its member. A name that two hosts share
     is left out, and so is an unreachable host with several names.
     """
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     pairs = {(facts.conf.name.lower(), facts.name) for facts in reached}
     own = {name for name, _ in pairs}
     for facts in reached:
@@ -195,12 +196,10 @@ def _edit_advice(client: ClientState) -> str:
     return f"Correct {client.path} on that host.\n{client.restart_advice}"
 
 
-def pending_client_work(
-    inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost], listed: MemberList, *, whole: bool
-) -> list[str]:
+def pending_client_work(inventory: Inventory, survey: Survey, listed: MemberList, *, whole: bool) -> list[str]:
     """Describe what is pending for the clients on etcd hosts. `whole` means that every host is a member."""
     known = host_addresses(inventory, survey)
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     return pending_on_clients(reached, hosts_of(listed.members, known), known, whole=whole)
 
 

@@ -17,7 +17,7 @@ from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.diagnosis.verdict.lineage import own_id, removed_by
-from requorum.diagnosis.verdict.unreachable import Survey, login_advice
+from requorum.diagnosis.verdict.unreachable import Survey, login_advice, reached_hosts
 from requorum.diagnosis.verdict.unstarted import unstarted_members
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -84,7 +84,7 @@ def plan_rollback(
 ) -> RollbackPlan:
     """Plan the rollback on the etcd hosts, and on the client-only hosts, which have no markers."""
     client_hosts = client_hosts or {}
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     marked = [facts for facts in reached if facts.marker]
     markers = {facts.name: facts.marker for facts in reached if facts.marker}
     unreachable = [facts for facts in survey.values() if isinstance(facts, UnreachableHost)]
@@ -138,7 +138,7 @@ def plan_rollback(
 
 def rollback_actions(facts: HostFacts) -> list[str]:
     """Describe what the rollback does on a host that has a marker, in order."""
-    baseline = facts.marker.found if facts.marker else None
+    baseline = facts.baseline
     if baseline is None or not baseline.runs or facts.processes:
         return _restoring_actions(facts)
     start = "Start etcd." if baseline.starts else "Leave etcd stopped: its data was already gone before the recovery."
@@ -185,8 +185,8 @@ def left_to_undo(marker: Marker, survey: Survey) -> list[str]:
     """
     return [
         facts.name
-        for facts in survey.values()
-        if isinstance(facts, HostFacts) and facts.marker and facts.marker.recovery == marker.recovery
+        for facts in reached_hosts(survey)
+        if facts.marker and facts.marker.recovery == marker.recovery
         if _restoring_actions(facts)
     ]
 
@@ -220,7 +220,7 @@ def _describe_skipped_restarts(hosts: Sequence[AnyFacts]) -> list[str]:
 
 def _describe_remaining_fence(facts: HostFacts) -> list[str]:
     """Describe a fence that stays: it predates this recovery, or it was put on a removed member with stale data."""
-    baseline = facts.marker.found if facts.marker else None
+    baseline = facts.baseline
     was_fenced = baseline is not None and baseline.fenced
     ends_fenced = facts.unit.fenced or facts.fence_lifted
     if was_fenced and not ends_fenced:
@@ -330,7 +330,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
     if survivor.forced:
         return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _finish())]
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.
     if removers := ", ".join(removed_by(survivor, reached)):
         summary = (
@@ -344,7 +344,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
 
 def _check_restore_not_started(marker: Marker, source: str, survey: Survey) -> list[Problem]:
     """Return a problem if etcd has been allowed to start on the restored data. It may have accepted writes since."""
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     finished = [f.name for f in reached if f.restored_by and f.restored_by.recovery == marker.recovery]
     hosts = ", ".join(dict.fromkeys((*started_hosts(reached), *finished)))
     summary = (
@@ -395,7 +395,7 @@ def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Su
     indistinguishable here, so it is reported too. Declaring it lost lets the abort proceed.
     """
     known = host_addresses(inventory, survey)
-    reached_ids = {own_id(facts) for facts in survey.values() if isinstance(facts, HostFacts)}
+    reached_ids = {own_id(facts) for facts in reached_hosts(survey)}
     unstarted = {member.id for member in unstarted_members(survey, marker.survivor)}  # These never had a host.
     problems = []
     for line in marker.members:

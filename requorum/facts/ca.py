@@ -76,10 +76,7 @@ class Ca:
     @property
     def own(self) -> x509.Certificate | None:
         """The certificate that belongs to the key; None if there is none."""
-        try:
-            found = x509.load_pem_x509_certificates(self.certificate)
-        except ValueError:
-            return None
+        found = certificates_of(self.certificate)
         return next((one for one in found if public_pem(one).split() == self.public.split()), None)
 
     def faults(self, now: datetime) -> tuple[str, ...]:
@@ -92,7 +89,7 @@ class Ca:
         if own is None:
             return (f"{KEY} is not the key of {CERTIFICATE}.",)
         found = [f"{path} does not exist." for path in self.missing]
-        if not own.not_valid_before_utc <= now <= own.not_valid_after_utc:
+        if not is_valid(own, now):
             found.append(
                 f"The CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}. "
                 f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
@@ -110,6 +107,19 @@ class Ca:
 
 
 NO_CA = Ca()
+
+
+def certificates_of(pem: bytes) -> list[x509.Certificate]:
+    """Return the certificates in a PEM file; none if it is damaged."""
+    try:
+        return x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        return []
+
+
+def is_valid(certificate: x509.Certificate, now: datetime) -> bool:
+    """Return whether a time is within a certificate's period of validity."""
+    return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
 def public_pem(certificate: x509.Certificate) -> bytes:

@@ -16,7 +16,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from requorum import bundle
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.ca import public_pem
+from requorum.facts.ca import certificates_of, is_valid, public_pem
 from requorum.facts.preamble import TLS_FILES, variable_of
 from requorum.facts.process import TRUE
 from requorum.facts.runtime import FIND
@@ -141,10 +141,7 @@ class Certificates:
     def certificates_in(self, setting: str) -> list[x509.Certificate]:
         """Return the certificates in the file of a setting; none if it cannot be read."""
         file = self.file(setting)
-        try:
-            return x509.load_pem_x509_certificates(file.pem) if file and file.readable else []
-        except ValueError:
-            return []
+        return certificates_of(file.pem) if file and file.readable else []
 
     def problems(self, conf: EtcdConfig, now: datetime, *, but: Collection[str] = (), host: str = "") -> list[Problem]:
         """Return what would keep peers and clients from trusting this member at the time `now`.
@@ -198,7 +195,7 @@ class Certificates:
         if not trusted_by(chain, self.certificates_in(ca.setting)):
             summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
             return [Problem("certificate-untrusted", host, summary, _NAME_CLIENT_CERTIFICATE)]
-        if _missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
+        if missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
             summary = f"{use} Its extendedKeyUsage lacks clientAuth."
             return [Problem("certificate-usage", host, summary, _NAME_CLIENT_CERTIFICATE)]
         return []
@@ -214,12 +211,12 @@ class Certificates:
             summary = f"{cert.path}{f' or {ca.path}' if ca else ''} is not a PEM certificate: {error}"
             return [Problem("certificate-unreadable", host, summary, "Restore the file.")]
         leaf = chain[0]
-        problems = [] if _is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now)]
+        problems = [] if is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now)]
         problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now) if ca else []
         if key.pem and key.pem.split() != public_pem(leaf).split():
             summary = f"{key.path} is not the key of {cert.path}."
             problems.append(Problem("certificate-key-mismatch", host, summary, "Install the matching key."))
-        if missing := _missing_usages(leaf, pair.usages):
+        if missing := missing_usages(leaf, pair.usages):
             summary = f"The extendedKeyUsage of {cert.path} lacks {', '.join(missing)}."
             remedy = f"Reissue it with {' and '.join(_USAGES[usage] for usage in pair.usages)}."
             problems.append(Problem("certificate-usage", host, summary, remedy))
@@ -324,16 +321,12 @@ def _check_issuer(
     if not issuers:
         summary = f"{path} is not signed by a CA in {ca_path}."
         return [Problem("certificate-untrusted", host, summary, "Install the right certificate or CA bundle.")]
-    valid = [ca for ca in issuers if _is_valid(ca, now)]
-    if valid and trusted_by([chain[0], *(one for one in chain[1:] if _is_valid(one, now))], valid):
+    valid = [ca for ca in issuers if is_valid(ca, now)]
+    if valid and trusted_by([chain[0], *(one for one in chain[1:] if is_valid(one, now))], valid):
         return []
     where, cas = (path, chain[1:]) if valid else (ca_path, issuers)
-    invalid = next(ca for ca in cas if not _is_valid(ca, now))
+    invalid = next(ca for ca in cas if not is_valid(ca, now))
     return [_validity_problem(host, f"The CA in {where}", invalid, now)]
-
-
-def _is_valid(certificate: x509.Certificate, now: datetime) -> bool:
-    return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
 def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:
@@ -356,7 +349,7 @@ def has_issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
     return True
 
 
-def _missing_usages(leaf: x509.Certificate, required: Iterable[x509.ObjectIdentifier]) -> list[str]:
+def missing_usages(leaf: x509.Certificate, required: Iterable[x509.ObjectIdentifier]) -> list[str]:
     """Return the required usages that a certificate lacks. One without extendedKeyUsage allows them all."""
     try:
         allowed = set(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)

@@ -107,9 +107,9 @@ class ClientState(ABC):
     def restart_advice(self) -> str:
         """How to restart the client by hand, with each command on its own line."""
 
-    @abstractmethod
     def describe_process(self, process: str) -> str:
         """Return the name of one of the client's processes for use in a sentence."""
+        return process
 
     @property
     def in_use(self) -> bool:

@@ -22,15 +22,11 @@ done"""
 
 def parse(output: str) -> list[str]:
     """Return the paths whose disk is full. Raises ValueError for malformed output."""
-    return [path for line in output.splitlines() for path, full in (_parse_line(line),) if full]
-
-
-def _parse_line(line: str) -> tuple[str, bool]:
-    blocks, size, inodes, free_inodes, path = line.split(maxsplit=4)
-    # A file system that allocates inodes on demand reports a total of 0.
-    return path, is_full(int(blocks) * int(size), int(inodes), int(free_inodes))
+    rows = (line.split(maxsplit=4) for line in output.splitlines())
+    return [path for blocks, size, total, free, path in rows if is_full(int(blocks) * int(size), int(total), int(free))]
 
 
 def is_full(free: int, inodes: int, free_inodes: int) -> bool:
     """Return whether a disk is full, given its free bytes and its total and free inodes."""
+    # A file system that allocates inodes on demand reports a total of 0.
     return free < MIN_FREE_BYTES or (inodes > 0 and free_inodes == 0)

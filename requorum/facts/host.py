@@ -20,7 +20,7 @@ from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
 from requorum.facts.certificates import Certificates
 from requorum.facts.clients import ClientState
 from requorum.facts.machine import Machine
-from requorum.facts.marker import Marker, Restore
+from requorum.facts.marker import Baseline, Marker, Restore
 from requorum.facts.nearby_data import NearbyData
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
@@ -112,6 +112,11 @@ class HostFacts:
         return self.unit.advisor
 
     @property
+    def baseline(self) -> Baseline | None:
+        """The state of this host when the unfinished recovery began."""
+        return self.marker.found if self.marker else None
+
+    @property
     def restore(self) -> Restore | None:
         """The unfinished restore that this host takes part in."""
         return self.marker.restore if self.marker else None
@@ -189,10 +194,9 @@ class HostFacts:
         kubelet's unit. It does not apply to a member that the operator has started since: the quorum may need it after the
         next reboot.
         """
-        baseline = self.marker.found if self.marker else None
-        if baseline is None or (self.advisor.stop_is_fence and baseline.etcd != "active"):
+        if self.baseline is None or (self.advisor.stop_is_fence and self.baseline.etcd != "active"):
             return False
-        return baseline.enabled == "disabled" and self.unit.file_state == "enabled" and not self.started_since
+        return self.baseline.enabled == "disabled" and self.unit.file_state == "enabled" and not self.started_since
 
     @property
     def urls_of_members(self) -> set[str]:
@@ -207,8 +211,7 @@ class HostFacts:
     @property
     def started_since(self) -> bool:
         """A member is running here that was stopped when the recovery began."""
-        baseline = self.marker.found if self.marker else None
-        return baseline is not None and not baseline.runs and self.has_data and bool(self.processes)
+        return self.baseline is not None and not self.baseline.runs and self.has_data and bool(self.processes)
 
     @property
     def forced(self) -> bool:
@@ -238,8 +241,7 @@ class HostFacts:
         This is false if etcd was running despite that fence, or is healthy now. It is a member then, and the fence would
         only have taken effect at its next start.
         """
-        baseline = self.marker.found if self.marker else None
-        was_fenced = baseline is not None and baseline.fenced and not baseline.runs
+        was_fenced = self.baseline is not None and self.baseline.fenced and not self.baseline.runs
         return was_fenced and not (self.unit.fenced or self.api.is_healthy)
 
     @property

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from requorum.facts.certificates import missing_usages
 from requorum.facts.shell import CTL
 
 CERTIFICATE_COMMAND = (
@@ -58,11 +59,7 @@ class ClientCertificate:
     @property
     def allows_clients(self) -> bool:
         """Whether the certificate's extendedKeyUsage, if it has one, allows client authentication."""
-        try:
-            usages = self.chain[0].extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-        except x509.ExtensionNotFound:
-            return True
-        return not {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}.isdisjoint(usages)
+        return not missing_usages(self.chain[0], [ExtendedKeyUsageOID.CLIENT_AUTH])
 
 
 def parse_certificate(output: str) -> ClientCertificate:

@@ -278,6 +278,8 @@ def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]
     pod = pod_facts.parse(output) if runtime.kind == "static-pod" else None
     exec_start = pod.manifest.command if pod else _argv(values.get("ExecStart", ""))
     unit_volumes = mounts.of_container(exec_start) if runtime.image else mounts.of_unit(values.get("BindPaths", ""))
+    # systemd 219 (RHEL 7) prints this property in the singular.
+    environment_files = _values_of(output, "EnvironmentFiles") or _values_of(output, "EnvironmentFile")
     try:
         return Unit(
             load=values["LoadState"],
@@ -289,7 +291,7 @@ def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]
             fragment=values["FragmentPath"],
             drop_ins=tuple(values["DropInPaths"].split()),
             exec_start=exec_start,
-            environment_files=tuple(line.rpartition(" (")[0] or line for line in _environment_files(output)),
+            environment_files=tuple(line.rpartition(" (")[0] or line for line in environment_files),
             user=values.get("User", ""),
             advisor=advisor_for(runtime),
             forces=_values_of(output, "Forces"),
@@ -331,11 +333,6 @@ def _runtime(output: str) -> RuntimeFacts:
 def _argv(value: str) -> str:
     _, _, rest = value.partition("argv[]=")
     return rest.partition(" ; ignore_errors")[0]
-
-
-def _environment_files(output: str) -> tuple[str, ...]:
-    """Return the EnvironmentFiles property, which systemd 219 (RHEL 7) prints as `EnvironmentFile=`."""
-    return _values_of(output, "EnvironmentFiles") or _values_of(output, "EnvironmentFile")
 
 
 def _values_of(output: str, key: str) -> tuple[str, ...]:

@@ -136,7 +136,7 @@ def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[s
 
     The files in `more` are copied too, if they exist.
     """
-    conf, baseline = facts.conf, facts.marker.found if facts.marker else None
+    conf, baseline = facts.conf, facts.baseline
     created = [path for path, checksum in baseline.files if not checksum] if baseline else []
     settings = () if is_single_file(conf) else sorted(conf.texts.keys() - created)
     required = tuple(path for path in settings if not _is_in_tree(path))
@@ -152,7 +152,7 @@ def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfi
 
     systemd is reloaded even if the files are the original ones: an earlier abort may have been killed before that.
     """
-    conf, baseline = facts.conf, facts.marker.found if facts.marker else None
+    conf, baseline = facts.conf, facts.baseline
     current, original = checksums(conf), checksums(saved)
     changes: list[Change] = []
     for path, checksum in (baseline.checksums if baseline else original).items():

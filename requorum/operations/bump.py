@@ -20,10 +20,8 @@ _SANDBOX = "/var/lib/requorum/bump-sandbox"
 
 def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore) -> list[Change]:
     """Put a bumped copy of the stopped member's data into the staging directory. The member's data is only read."""
-    return _stage_restore(facts, recovery, bump) if isinstance(bump, Restore) else _stage_edit(facts, recovery, bump)
-
-
-def _stage_edit(facts: HostFacts, recovery: str, bump: DatabaseBump) -> list[Change]:
+    if isinstance(bump, Restore):
+        return _stage_restore(facts, recovery, bump)
     return [
         StageBump(
             facts.name,

@@ -143,12 +143,12 @@ def list_only_itself(facts: HostFacts) -> list[Change]:
     etcd ignores both while it has data. They matter if it starts without, for example when a disk is not mounted after a
     reboot. With `new` it would bootstrap an empty cluster that clients then write to. With `existing` it exits.
     """
-    return _set_initial_cluster(facts, [_itself(facts)], "existing")
+    return set_initial_cluster(facts, [_itself(facts)], "existing")
 
 
 def list_members(facts: HostFacts, through: HostFacts) -> list[Change]:
     """Set `initial-cluster` to the member list of `through`. Raises MissingFactError if that list is unknown."""
-    return _set_initial_cluster(facts, through.members, None)
+    return set_initial_cluster(facts, through.members, None)
 
 
 def list_members_for_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
@@ -156,19 +156,14 @@ def list_members_for_joiner(facts: HostFacts, through: HostFacts) -> list[Change
 
     Raises MissingFactError if that list is unknown.
     """
-    return _set_initial_cluster(facts, [*through.members, _itself(facts)], "existing")
-
-
-def list_restored_members(facts: HostFacts, members: Iterable[Member]) -> list[Change]:
-    """Set `initial-cluster` to the members of a restored cluster, and the state to `existing`, as in `list_only_itself`."""
-    return _set_initial_cluster(facts, members, "existing")
+    return set_initial_cluster(facts, [*through.members, _itself(facts)], "existing")
 
 
 def _itself(facts: HostFacts) -> Member:
     return Member(0, facts.conf.name, facts.conf.peer_urls, (), False)
 
 
-def _set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str | None) -> list[Change]:
+def set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str | None) -> list[Change]:
     """Edit the settings, keeping the file's order of members. A member without a name has not started yet: it is this one.
 
     Raises MissingFactError if a member's name cannot be written to the file.
@@ -228,8 +223,7 @@ def restore_boot_state(facts: HostFacts) -> list[Change]:
 
 def restore_run_state(facts: HostFacts) -> list[Change]:
     """Start etcd if it was running, with a member's data, when the recovery began."""
-    baseline = facts.marker.found if facts.marker else None
-    return start_without_quorum(facts) if baseline and baseline.starts else []
+    return start_without_quorum(facts) if facts.baseline and facts.baseline.starts else []
 
 
 def restore_wal(facts: HostFacts) -> list[Change]:

@@ -24,7 +24,7 @@ def restore_fence(facts: HostFacts) -> list[Change]:
     A fence that was there before the recovery stays, or is put back if etcd is down. It is not put back under a running
     member: there it had no effect so far, and would block the next start.
     """
-    baseline = facts.marker.found if facts.marker else None
+    baseline = facts.baseline
     if baseline is None:
         return []
     if baseline.fenced:

@@ -35,7 +35,7 @@ def marker_for(
         foreign: The host's data is that of a cluster that emptied hosts have bootstrapped. An abort must not start it.
     """
     if facts.marker or lost:
-        return replace(template, found=facts.marker.found if facts.marker else None)
+        return replace(template, found=facts.baseline)
     unit, conf = facts.unit, facts.conf
     written = facts.has_data and not foreign and not (facts.data and facts.data.unwritten)
     if template.restore and facts.data and facts.data.error:  # an abort could not start etcd on damaged data
@@ -131,8 +131,9 @@ def remove_marker_after_abort(facts: HostFacts) -> list[Change]:
     if facts.marker and force_marker and force_marker.recovery == facts.marker.recovery:
         earlier = force_marker.earlier
         forced = [_write(facts, marker.FORCED_PATH, earlier) if earlier else RemoveFile(facts.name, marker.FORCED_PATH)]
-    baseline = facts.marker.found if facts.marker else None
-    unfinished = RemoveUnfinished(facts.name, files=tuple(path for path, _ in baseline.files) if baseline else ())
+    unfinished = RemoveUnfinished(
+        facts.name, files=tuple(path for path, _ in facts.baseline.files) if facts.baseline else ()
+    )
     return [unfinished, *forced, RemoveFile(facts.name, marker.PATH)]
 
 

@@ -56,7 +56,7 @@ def install(facts: HostFacts, recovery: str) -> list[Change]:
 
 def list_members(facts: HostFacts, restore: Restore) -> list[Change]:
     """Write the restored cluster's members to the settings, so that a host that loses its data cannot bootstrap."""
-    return etcd.list_restored_members(facts, _members(restore))
+    return etcd.set_initial_cluster(facts, _members(restore), "existing")
 
 
 def start(facts: HostFacts, recovery: str, restore: Restore, size: int) -> list[Change]:

@@ -37,8 +37,9 @@ class ClientFixture(ABC, Generic[State]):
     def __init__(self, run: Run) -> None:
         self._run, self._cluster = run, Cluster(run)
 
+    @staticmethod
     @abstractmethod
-    def _state(self, facts: AnyFacts) -> State:
+    def _state(facts: AnyFacts) -> State:
         """Return the client's state on a host. Raises MissingFactError if the host does not have it."""
 
     @abstractmethod
@@ -58,7 +59,7 @@ class ClientFixture(ABC, Generic[State]):
 
     def set_all_endpoints(self, client: ClientHost) -> list[Change]:
         """Return the changes that make a client list every current member."""
-        return self._set_endpoints(self.facts(client), self.listed(), restart=False)
+        return self.set_endpoints(client, self.listed())
 
     @property
     def addresses(self) -> HostAddresses:

@@ -9,7 +9,7 @@ from requorum import bundle
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.versions import capabilities
-from requorum.facts.ca import public_pem
+from requorum.facts.ca import is_valid, public_pem
 from requorum.facts.certificates import trusted_by
 from requorum.facts.host import HostFacts
 from requorum.facts.login import ClientCertificate
@@ -102,7 +102,7 @@ def check_certificate(facts: HostFacts, certificate: ClientCertificate) -> list[
         fault = f"{certificate.key_path} is missing, encrypted or not a PEM key, or openssl is not installed."
     elif certificate.public_key.split() != public_pem(chain[0]).split():
         fault = f"{certificate.key_path} is not the key of {path}."
-    elif not chain[0].not_valid_before_utc <= now <= chain[0].not_valid_after_utc:
+    elif not is_valid(chain[0], now):
         start, end = chain[0].not_valid_before_utc, chain[0].not_valid_after_utc
         fault = f"{path} is valid from {start:%Y-%m-%d} to {end:%Y-%m-%d}. The host's time is {now:%Y-%m-%d %H:%M} UTC."
     elif authorities and not trusted_by(chain, authorities):

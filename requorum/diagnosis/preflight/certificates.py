@@ -17,7 +17,7 @@ from cryptography import x509
 
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
 from requorum.facts import ca
-from requorum.facts.ca import Ca
+from requorum.facts.ca import Ca, certificates_of, is_valid
 from requorum.facts.certificates import (
     PAIRS,
     CertificateFile,
@@ -360,7 +360,7 @@ def signing_faults(pki: KubeadmPki, now: datetime) -> tuple[str, ...]:
     own = signing_certificate(pki)
     if own is None:
         return (f"{certificate} is missing, or is not the certificate of {key}.",)
-    if not own.not_valid_before_utc <= now <= own.not_valid_after_utc:
+    if not is_valid(own, now):
         return (f"The CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}.",)
     return ()
 
@@ -375,7 +375,7 @@ def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissu
     now = host_time(host)
 
     def is_usable(pem: bytes) -> bool:
-        chain = _chain(pem)
+        chain = certificates_of(pem)
         return bool(chain and trusted_by(chain, trusted)) and now <= chain[0].not_valid_after_utc
 
     clients = host.ca.kubeadm.clients if host.ca.kubeadm else ()
@@ -390,7 +390,7 @@ def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
     problems = []
     for kind, pem in pki.clients:
         path, name = f"{pki.stem(kind)}.crt", kind if kind == API_SERVER else f"etcd-{kind}"
-        if not (chain := _chain(pem)):
+        if not (chain := certificates_of(pem)):
             summary = f"{path} or its key is missing or damaged."
             remedy = f"Move both files aside, and create them again:\nkubeadm init phase certs {name}"
             problems.append(Problem("certificate-unreadable", host.name, summary, remedy))
@@ -399,10 +399,3 @@ def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
             summary = f"{path} {verb} on {end:%Y-%m-%d %H:%M} UTC."
             problems.append(Problem(code, host.name, summary, f"Renew it:\nkubeadm certs renew {name}"))
     return problems
-
-
-def _chain(pem: bytes) -> list[x509.Certificate]:
-    try:
-        return x509.load_pem_x509_certificates(pem)
-    except ValueError:
-        return []

@@ -13,13 +13,12 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.facts.advisor import ManualStep
 from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
+from requorum.facts.disk import MIN_FREE_BYTES
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process
 from requorum.problems import Problem
 
 GONE = "its data is gone"
-MIN_FREE_BYTES = 1 << 20
-"""With less free space than this, etcd cannot be expected to write."""
 
 
 def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum: int) -> tuple[str, ...]:

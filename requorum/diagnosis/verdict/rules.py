@@ -208,7 +208,7 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
 
     A member with a slow disk can vote and still miss the survey's deadline. The quorum may depend on it.
     """
-    needed, healthy = len(quorum.listed.voters) // 2 + 1, len(quorum.hosts.healthy)
+    needed, healthy = quorum.listed.quorum, len(quorum.hosts.healthy)
     removals = [one.member for one in quorum.to_remove]
     if healthy >= needed or all(member.is_learner for member in removals):
         return []

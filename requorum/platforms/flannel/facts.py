@@ -153,10 +153,6 @@ class Flannel(ClientState):
         """How to restart flanneld and, if necessary, Docker."""
         return BY_HAND
 
-    def describe_process(self, process: str) -> str:
-        """Return `flanneld`."""
-        return process
-
     @property
     def should_run(self) -> bool:
         """flanneld is running or trying to. If it starts while etcd is down, it waits, retries or fails."""

@@ -54,12 +54,10 @@ class FlannelHosts(ClientFixture[Flannel]):
     """Flannel on the hosts of the inventory."""
 
     fact: ClassVar[str] = Flannel.name
+    _state = staticmethod(flannel_of)
 
     def __repr__(self) -> str:
         return f"Flannel on the hosts of {self._cluster}"
-
-    def _state(self, facts: AnyFacts) -> Flannel:
-        return flannel_of(facts)
 
     def facts(self, client: ClientHost) -> AnyFacts:
         """Return a host's facts with Flannel read again. For a client-only host, the leases come from the survivor."""
@@ -87,15 +85,11 @@ class FlannelHosts(ClientFixture[Flannel]):
         unknown = check_endpoints_known(client.name, flannel, self.addresses)
         return [*client.problems, *missing, *self._check_no_deadlock(client), *unknown]
 
-    @property
-    def _started_first(self) -> tuple[str, ...]:
-        """The hosts on which etcd has to start before the cluster can serve."""
-        return (self._cluster.diagnosis.survivor, *self._run.hosts(Role.RESTORED))
-
     def _check_no_deadlock(self, client: ClientHost) -> list[Problem]:
         """Return a problem if etcd's container cannot start on the survivor, as happens after a reboot."""
         facts = client.surveyed
-        if isinstance(facts, ClientHostFacts) or client.name not in self._started_first:
+        started_first = (self._cluster.diagnosis.survivor, *self._run.hosts(Role.RESTORED))
+        if isinstance(facts, ClientHostFacts) or client.name not in started_first:
             return []
         flannel = flannel_of(facts)
         if not (flannel.holds_docker and flannel.active != "active" and facts.advisor.needs_container_engine):

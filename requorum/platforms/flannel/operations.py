@@ -56,10 +56,8 @@ def set_endpoints(
 def restart(facts: AnyFacts) -> list[Change]:
     """Restart flanneld if its restart is pending. If it is not meant to run, only clear the pending restart."""
     flannel = flannel_of(facts)
-    if not flannel.pending_restarts:
-        return []
-    if not flannel.should_run:
-        return [RemoveFile(facts.name, RESTART_PENDING)]
+    if not flannel.pending_restarts or not flannel.should_run:
+        return cancel_restart(facts)
     return [RestartFlannel(facts.name, flannel.config)]
 
 

@@ -132,10 +132,6 @@ class ControlPlaneHost(ClientState):
         """What follows an edit of the manifest."""
         return f"The kubelet then restarts the API server. Keep no copy of the file in {KUBEADM.directory}."
 
-    def describe_process(self, process: str) -> str:
-        """Return the component's name."""
-        return process
-
     def with_file(self, path: str, text: str | None) -> ControlPlaneHost:
         """Return the state after a file is written or removed. The API server's manifest is edited while it is parked."""
         return super().with_file(self.path if path == parked_path(API) else path, text)

@@ -44,6 +44,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     """
 
     fact: ClassVar[str] = ControlPlaneHost.name
+    _state = staticmethod(control_plane_of)
 
     def __init__(self, run: Run) -> None:
         super().__init__(run)
@@ -52,9 +53,6 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def __repr__(self) -> str:
         return f"the control plane of {self._cluster}"
-
-    def _state(self, facts: AnyFacts) -> ControlPlaneHost:
-        return control_plane_of(facts)
 
     # Which hosts
 

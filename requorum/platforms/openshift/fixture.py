@@ -81,12 +81,10 @@ class Masters(ClientFixture[Master]):
     """The OpenShift masters of the inventory."""
 
     fact: ClassVar[str] = Master.name
+    _state = staticmethod(master_of)
 
     def __repr__(self) -> str:
         return f"the masters of {self._cluster}"
-
-    def _state(self, facts: AnyFacts) -> Master:
-        return master_of(facts)
 
     # Before the recovery
 

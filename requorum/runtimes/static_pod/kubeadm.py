@@ -73,7 +73,7 @@ class KubeadmPod(StaticPod):
         """
         if not facts.unit.fenced:
             return []
-        found = facts.marker.found if facts.marker else None
+        found = facts.baseline
         if found and found.written and (found.etcd, found.enabled) == ("inactive", "enabled"):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
