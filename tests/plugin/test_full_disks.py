@@ -10,12 +10,12 @@ from threading import Barrier
 
 import pytest
 
+from requorum.api import postcondition, precondition
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import PhaseEnded
 from requorum.engine.run import Run
 from requorum.facts import disk
 from requorum.inventory import load
-from requorum.plugin import postcondition, precondition
 from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, journal_failure, set_current_step

@@ -14,7 +14,7 @@ from requorum.etcd.storage.protobuf import parse, varint
 from requorum.etcd.storage.wal import decode, segment
 from requorum.etcd.storage.wal import log as wal
 from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
-from tests.unit.etcd.wal_writer import FIRST, Writer, number
+from tests.unit.etcd.wal_writer import FIRST, Writer, number, read_entries
 from tests.unit.facts.samples import VERSIONS, Sample
 
 NUMBERS = (
@@ -170,7 +170,7 @@ def test_real_wal_uses_the_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(decode, "parse", lambda buffer: general.append(buffer) or parse(buffer))
     for version in VERSIONS:
         general.clear()
-        _, read = wal.read_entries(Sample(version).segments("m0"), 0)
+        _, read = read_entries(Sample(version).segments("m0"), 0)
         # Exceptions: the first checksum, each term's empty entry, and one record in sixteen whose checksum is shorter.
         assert len(general) < len(read.locations) / 4
 
@@ -201,7 +201,7 @@ def test_decoders_agree_on_a_damaged_wal(seed: int, monkeypatch: pytest.MonkeyPa
 def log_of(content: bytes) -> object:
     seen: list[object] = []
     try:
-        log, entries = wal.read_entries([(FIRST, content)], 3, lambda *entry: seen.append(entry))
+        log, entries = read_entries([(FIRST, content)], 3, lambda *entry: seen.append(entry))
         return log, list(entries), seen
     except DataError as error:
         return str(error), seen
