@@ -13,10 +13,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import PurePath
 
+from requorum.decisions import UNDECIDED, Decisions
+
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
 
 _TYPED, _CLUSTER, _SNAPSHOT = "_REQUORUM_TYPED", "_REQUORUM_CLUSTER", "_REQUORUM_SNAPSHOT"
+_DECISIONS = "_REQUORUM_DECISIONS"
 _FORMS = {
     "checks": (("check",), ("checks/",)),
     "preconditions": (("recover", "--preconditions"), ("runbook/", "--preconditions")),
@@ -36,13 +39,14 @@ def remembering(argv: Sequence[str]) -> Iterator[None]:
     try:
         yield
     finally:
-        for variable in (_TYPED, _CLUSTER, _SNAPSHOT):
+        for variable in (_TYPED, _CLUSTER, _SNAPSHOT, _DECISIONS):
             os.environ.pop(variable, None)
 
 
-def remember_cluster(inventory: str, options: Sequence[str]) -> None:
+def remember_cluster(inventory: str, options: Sequence[str], decisions: Decisions = UNDECIDED) -> None:
     """Record the inventory, and the options that any other command on the same cluster needs too."""
     os.environ[_CLUSTER] = json.dumps([inventory, *options])
+    os.environ[_DECISIONS] = json.dumps(decisions.flags)
     remember_snapshot("")
 
 
@@ -68,15 +72,21 @@ def name(mode: str) -> str:
     return _FORMS[mode][1][-1]
 
 
-def command(mode: str, *, restore: str | None = None) -> str:
+def command(mode: str, *, restore: str | None = None, adding: Decisions = UNDECIDED) -> str:
     """Return the command that runs in another mode on this run's cluster, ready to paste.
 
     Args:
         restore: the value of --restore in a plan or a recovery; empty for none. The default is this run's.
+        adding: flags to add to those that this run was given.
     """
     snapshot = os.environ.get(_SNAPSHOT, "") if restore is None else restore
     line = _render(_program(typed()), mode, *json.loads(os.environ.get(_CLUSTER, "[]")))
-    return f"{line} --restore {shlex.quote(snapshot)}" if snapshot and mode in _RESTORING_MODES else line
+    if snapshot and mode in _RESTORING_MODES:
+        line += f" --restore {shlex.quote(snapshot)}"
+    given = Decisions.parse(json.loads(os.environ.get(_DECISIONS, "[]")))
+    if mode == "abort" or snapshot != os.environ.get(_SNAPSHOT, ""):  # the other flags were meant for other work
+        given = Decisions(lost=given.lost)
+    return line if mode == "checks" else f"{line} {given | adding}".rstrip()
 
 
 def command_like(argv: Sequence[str], mode: str, inventory: str) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from requorum.decisions import UNDECIDED, Decisions
+
 
 @dataclass(frozen=True, slots=True)
 class Problem:
@@ -21,6 +23,8 @@ class Problem:
     """What is wrong, in full sentences. It does not begin with the host's name."""
     remedy: str = ""
     """What to do. Each command is on a line of its own, ready to paste."""
+    decisions: Decisions = UNDECIDED
+    """The flags with which the run can continue. A refusal adds those of all its problems to one command."""
 
     @property
     def headline(self) -> str:

@@ -8,11 +8,13 @@ from contextlib import suppress
 
 from requorum import bundle
 from requorum.cli.parser import Subparsers
+from requorum.decisions import FLAGS
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
 _VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir", "restore", "forks")
-_FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version")
+_FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version", "accept-loss")
+_LISTS = tuple(name for name, (metavar, _) in FLAGS.items() if metavar)
 
 
 _HELP = {
@@ -45,6 +47,7 @@ Recover the cluster. Shows what will happen and asks before the first change.
 If the run is interrupted, repeat the command to resume.
 
   requorum recover -i prod.yaml
+  requorum recover -i prod.yaml --lost etcd-1 --lost etcd-2
   requorum recover -i prod.yaml --preconditions
   requorum recover -i prod.yaml --confirm prod -n 3
   requorum recover -i prod.yaml --restore snapshot.db
@@ -106,10 +109,21 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         # An abort accepts this unlisted, so that only the subcommand of a restore's command must be edited.
         text = "restore the cluster from this snapshot: a file, HOST:PATH or a backup directory"
         parser.add_argument("--restore", metavar="SNAPSHOT", help=argparse.SUPPRESS if name == "abort" else text)
+        _add_decisions(parser, is_abort=name == "abort")
     if name in ("recover", "abort"):
         parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
         parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
     parser.set_defaults(pytest_arguments=[], tests=_TESTS[name])
+
+
+def _add_decisions(parser: argparse.ArgumentParser, *, is_abort: bool) -> None:
+    group = parser.add_argument_group("decisions")
+    for name, (metavar, text) in FLAGS.items():
+        shown = argparse.SUPPRESS if is_abort and name != "lost" else text
+        if metavar:
+            group.add_argument(f"--{name}", action="append", metavar=metavar, help=shown)
+        else:
+            group.add_argument(f"--{name}", action="store_true", help=shown)
 
 
 def _workers(text: str) -> str:
@@ -120,7 +134,7 @@ def _workers(text: str) -> str:
 
 def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:
     """Return pytest's command line. Naming the configuration file keeps pytest from looking for another project's."""
-    given = {name: getattr(args, name.replace("-", "_"), None) for name in (*_VALUES, *_FLAGS)}
+    given = {name: getattr(args, name.replace("-", "_"), None) for name in (*_VALUES, *_LISTS, *_FLAGS)}
     return [
         str(bundle.ROOT / directory),
         f"--config-file={bundle.ROOT / 'pytest.ini'}",
@@ -129,6 +143,7 @@ def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> li
         *mode,
         *(f"--inventory={os.path.expanduser(path)}" for path in args.inventory),
         *(f"--{name}={given[name]}" for name in _VALUES if given[name] is not None),
+        *(f"--{name}={value}" for name in _LISTS for value in given[name] or ()),
         *(f"--{name}" for name in _FLAGS if given[name]),
         *["-v"] * args.verbose,
         *args.pytest_arguments,

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterable
 
 from requorum import invocation
+from requorum.decisions import Decisions
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
@@ -73,6 +74,11 @@ def member_name(member: Member | DbMember) -> str:
 def member_names(members: Iterable[Member | DbMember]) -> str:
     """Return the names of members, separated by commas."""
     return ", ".join(map(member_name, members))
+
+
+def rerun_with(decisions: Decisions) -> str:
+    """Return the clause that asks for flags. Give the same `decisions` to the Problem, for the refusal's command."""
+    return f"rerun with `{decisions}`"
 
 
 def set_lost(host: str) -> str:

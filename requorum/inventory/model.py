@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
+from requorum.decisions import UNDECIDED, Decisions
+
 Runtime = Literal["auto", "service", "container", "static-pod"]
 CertificatePolicy = Literal["keep", "make"]
 
@@ -42,6 +44,8 @@ class EtcdHost:
     """The full name of the systemd unit that runs the member; empty to discover it."""
     bin_dir: str = ""
     """The directory of etcdctl and etcdutl; empty to look next to etcd and in PATH."""
+    replace: bool = False
+    """The operator has asked, with `--replace`, that the member be replaced whatever its state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +144,14 @@ class Inventory:
     """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
     source: bytes = field(default=b"", repr=False, compare=False)
     """The file's bytes as they were loaded."""
+    decisions: Decisions = UNDECIDED
+    """The flags that are merged into `etcd`."""
+    before_decisions: Etcd | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def written(self) -> Etcd:
+        """The `etcd:` section as the file has it, without the flags."""
+        return self.before_decisions or self.etcd
 
     @property
     def client_hosts(self) -> tuple[Host, ...]:

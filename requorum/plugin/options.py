@@ -14,7 +14,10 @@ import pytest
 
 from requorum import bundle, invocation
 from requorum.audit.records import Mode
+from requorum.decisions import FLAGS, Decisions, parse_size
 from requorum.inventory import Inventory, InventoryError, find_duplicates, load
+from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.inventory.problem import quoted
 from requorum.plugin.output.layout import wrap
 
 PROJECT = bundle.ROOT
@@ -63,7 +66,7 @@ _REQUIRED_PLUGINS = (
 )  # fmt: skip
 """pytest plugins that a run needs. Some register a second object under another name."""
 
-
+_MIN_QUOTA, _MAX_QUOTA = 10**6, 2**40
 _LOCAL_WORKERS = "Workers must run on the control node. Use `-n NUMBER`."
 
 
@@ -96,6 +99,11 @@ def add_options(parser: pytest.Parser) -> None:
         metavar="SNAPSHOT",
         help="restore the cluster from this snapshot: a file, HOST:PATH or a backup directory",
     )
+    for name, (metavar, text) in FLAGS.items():
+        if metavar:
+            group.addoption(f"--{name}", action="append", metavar=metavar, help=text)
+        else:
+            group.addoption(f"--{name}", action="store_true", default=None, help=text)
     group.addoption("--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan.json")
     group.addoption("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
     group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
@@ -153,7 +161,7 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
                 "Only options may follow `--`. If it is an inventory, give it with -i.",
             )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
-    ours = [f"--{name}" for name in _VALUES if _is_given(config, name)]
+    ours = [f"--{name}" for name in (*_VALUES, *FLAGS) if _is_given(config, name)]
     ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if ours:
         raise usage_error(
@@ -195,7 +203,7 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        runbook_only = ("confirm", "break-lock", "plan-file", "restore")
+        runbook_only = ("confirm", "break-lock", "plan-file", "restore", *FLAGS)
         given = [*chosen, *(f"--{name}" for name in runbook_only if _is_given(config, name))]
         if given:
             raise usage_error(
@@ -294,7 +302,7 @@ def bound_workers(config: pytest.Config, hosts: int) -> None:
 
 
 def inventory_of(config: pytest.Config) -> Inventory:
-    """Return the one inventory, validated and with resolvable names. Raises UsageError listing every error."""
+    """Return the one inventory, validated and with the flags merged into it. Raises UsageError listing every error."""
     given: list[str] = config.option.inventory or []
     if not given:
         raise usage_error(
@@ -319,9 +327,38 @@ def inventory_of(config: pytest.Config) -> Inventory:
             f"`--confirm {confirm}` does not match the inventory's cluster, {inventory.cluster}.",
             "Nothing was changed.",
         )
-    invocation.remember_cluster(given[0], _shared_options(config))
+    try:
+        decisions = resolve_decisions(inventory, _typed_decisions(config))
+    except DecisionError as error:
+        raise usage_error(str(error), "Nothing was changed.") from None
+    invocation.remember_cluster(given[0], _shared_options(config), decisions)
     invocation.remember_snapshot(config.option.restore or "")
-    return inventory
+    return with_decisions(inventory, decisions)
+
+
+def _typed_decisions(config: pytest.Config) -> Decisions:
+    """Return the flags as they were typed. An abort begins no work, so it ignores --replace and --quota."""
+    lost, survivor, replace = (_host_names(config, flag) for flag in ("--lost", "--survivor", "--replace"))
+    if len(survivor) > 1:
+        raise DecisionError("--survivor names more than one host. Name the one whose data is to be kept.")
+    quota = 0
+    for text in config.option.quota or ():
+        if not _MIN_QUOTA <= (quota := parse_size(text)) <= _MAX_QUOTA:
+            raise DecisionError(f"--quota needs a size between 1MB and 1TiB, such as 8GiB. Found {quoted(text)}.")
+    if config.option.abort:
+        replace, quota = (), 0
+    elif config.option.restore and (replace or quota):
+        flag = "--replace" if replace else "--quota"
+        raise DecisionError(f"{flag} cannot be combined with --restore, which makes no repair. Omit one of them.")
+    return Decisions(lost, "".join(survivor), bool(config.option.accept_loss), replace, quota)
+
+
+def _host_names(config: pytest.Config, flag: str) -> tuple[str, ...]:
+    """Return the hosts of a flag, which may be repeated or have commas."""
+    names = [name.strip() for value in config.getoption(flag) or () for name in value.split(",")]
+    if not all(names):
+        raise DecisionError(f"{flag} has an empty host name. Give a name from etcd.hosts in the inventory.")
+    return tuple(dict.fromkeys(names))
 
 
 def snapshot_of(config: pytest.Config) -> str:

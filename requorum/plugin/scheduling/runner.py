@@ -23,6 +23,7 @@ from requorum.audit.records import (
 )
 from requorum.audit.text import visible
 from requorum.changes.executor import OrphanedError
+from requorum.decisions import Decisions
 from requorum.engine.roles import CONTROL_NODE, Role
 from requorum.engine.run import Run
 from requorum.plugin import options
@@ -79,7 +80,8 @@ def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
     if attached is None:
         return None
     fields, run_changes = attached
-    return Failure(**fields | {"problems": tuple(Problem(**one) for one in fields["problems"])}), run_changes
+    problems = tuple(Problem(**one | {"decisions": Decisions(**one["decisions"])}) for one in fields["problems"])
+    return Failure(**fields | {"problems": problems}), run_changes
 
 
 class StepRunner:

@@ -1,0 +1,98 @@
+"""The decisions that only the operator can make, and the flags that express them."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+from fractions import Fraction
+
+QUOTA_OPTION = "quota"
+"""The key of `--quota` in a run's options. Its value is a number of bytes; empty if the flag was not given."""
+
+FLAGS = {
+    "lost": ("HOST", "declare that this host's member will not come back; may be repeated"),
+    "survivor": ("HOST", "keep this host's data"),
+    "accept-loss": ("", "accept losing the writes that the survivor or the snapshot lacks"),
+    "replace": ("HOST", "replace this host's member, whatever its state; may be repeated"),
+    "quota": ("SIZE", "raise etcd's backend quota to this size, such as 8GiB"),
+}
+"""For each flag, the name of its value, if it takes one, and its help."""
+
+_SIZE = re.compile(r"([0-9]{1,19}(?:\.[0-9]{1,9})?) ?(?:([KMGT])(I?B?)|B?)")
+_UNITS = {"GiB": 2**30, "GB": 10**9, "MiB": 2**20, "MB": 10**6, "": 1}
+
+
+@dataclass(frozen=True, slots=True)
+class Decisions:
+    """What the operator has decided, or is asked to decide. Hosts have their names from the inventory.
+
+    Example:
+        str(Decisions(survivor="etcd-0", accept_loss=True))  # --survivor etcd-0 --accept-loss
+    """
+
+    lost: tuple[str, ...] = ()
+    survivor: str = ""
+    accept_loss: bool = False
+    replace: tuple[str, ...] = ()
+    quota: int = 0
+    """The new backend quota in bytes; 0 leaves it as it is."""
+
+    @classmethod
+    def parse(cls, flags: Iterable[str]) -> Decisions:
+        """Return the decisions with these `flags`. A flag that this version does not know decides nothing."""
+        pairs = [flag.partition(" ")[::2] for flag in flags]
+        last = dict(pairs)
+        return cls(
+            lost=tuple(value for name, value in pairs if name == "--lost"),
+            survivor=last.get("--survivor", ""),
+            accept_loss="--accept-loss" in last,
+            replace=tuple(value for name, value in pairs if name == "--replace"),
+            quota=parse_size(last.get("--quota", "")),
+        )
+
+    @property
+    def flags(self) -> tuple[str, ...]:
+        """Each flag with its value, such as `--lost etcd-1`. Journals, plans and markers store this form."""
+        return (
+            *(f"--lost {name}" for name in self.lost),
+            *([f"--survivor {self.survivor}"] if self.survivor else []),
+            *(["--accept-loss"] if self.accept_loss else []),
+            *(f"--replace {name}" for name in self.replace),
+            *([f"--quota {_format_size(self.quota)}"] if self.quota else []),
+        )
+
+    def __or__(self, later: Decisions) -> Decisions:
+        """Return both sets of decisions. The later one wins where they contradict each other."""
+        is_dropped = self.survivor in (*later.lost, *later.replace)
+        survivor = later.survivor or ("" if is_dropped else self.survivor)
+        return Decisions(
+            lost=tuple(sorted({*self.lost, *later.lost} - {survivor})),
+            survivor=survivor,
+            accept_loss=self.accept_loss or later.accept_loss,
+            replace=tuple(sorted({*self.replace, *later.replace} - {survivor})),
+            quota=later.quota or self.quota,
+        )
+
+    def __bool__(self) -> bool:
+        return bool(self.flags)
+
+    def __str__(self) -> str:
+        return shlex.join(word for flag in self.flags for word in flag.split(" ", 1))
+
+
+UNDECIDED = Decisions()
+
+
+def parse_size(text: str) -> int:
+    """Return the bytes in a size, or 0 if it is invalid. As in coreutils, G and GiB are binary, and GB is decimal."""
+    found = _SIZE.fullmatch(text.strip().upper())
+    if found is None:
+        return 0
+    base, power = 1000 if found[3] == "B" else 1024, " KMGT".index(found[2] or " ")
+    return int(Fraction(found[1]) * base**power)
+
+
+def _format_size(size: int) -> str:
+    return next(f"{size // factor}{unit}" for unit, factor in _UNITS.items() if size % factor == 0)

@@ -1,0 +1,89 @@
+"""Check the operator's flags against the inventory, and merge them into it."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from requorum.decisions import Decisions
+from requorum.inventory.model import Inventory, match_host_name
+from requorum.inventory.problem import quoted
+
+_MAX_LISTED = 9
+_MAX_NAME = 253
+
+
+class DecisionError(ValueError):
+    """The flags do not fit the inventory or each other. The text has one line for each fault."""
+
+
+def resolve_decisions(inventory: Inventory, typed: Decisions) -> Decisions:
+    """Return the decisions with each host spelled as in the inventory. Raises DecisionError with every fault."""
+    known, faults = {name.lower(): name for name in inventory.host_names}, list[str]()
+
+    def resolve(flag: str, names: Iterable[str]) -> tuple[str, ...]:
+        unknown = [name for name in dict.fromkeys(names) if name.lower() not in known]
+        faults.extend(_describe_unknown(inventory, flag, name) for name in unknown[:_MAX_LISTED])
+        return tuple(sorted({known[name.lower()] for name in names if name.lower() in known}))
+
+    found = replace(
+        typed,
+        lost=resolve("--lost", typed.lost),
+        survivor="".join(resolve("--survivor", [typed.survivor] if typed.survivor else [])),
+        replace=resolve("--replace", typed.replace),
+    )
+    if faults:
+        names = inventory.host_names
+        faults.append(f"The etcd hosts are: {', '.join(names[:_MAX_LISTED])}{', …' * (len(names) > _MAX_LISTED)}")
+    if faults := faults or list(_contradictions(inventory, found)):
+        raise DecisionError("\n".join(faults))
+    return found
+
+
+def with_decisions(inventory: Inventory, decisions: Decisions) -> Inventory:
+    """Return the inventory as if the file had these decisions in place of any earlier flags. A flag overrides a key."""
+    written = inventory.written
+    keys = Decisions(tuple(h.name for h in written.hosts if h.lost), written.survivor or "", written.accept_loss)
+    both = keys | decisions
+    etcd = replace(
+        written,
+        hosts=tuple(replace(h, lost=h.name in both.lost, replace=h.name in both.replace) for h in written.hosts),
+        survivor=both.survivor or None,
+        accept_loss=both.accept_loss,
+    )
+    return replace(inventory, etcd=etcd, decisions=decisions, before_decisions=written)
+
+
+def _describe_unknown(inventory: Inventory, flag: str, name: str) -> str:
+    if name in inventory.client_host_names:
+        return f"{flag} names {name}, which runs no etcd member."
+    return (
+        f"{flag} names {quoted(name)}, which is not in the inventory. {_suggest(inventory, name[:_MAX_NAME])}".strip()
+    )
+
+
+def _suggest(inventory: Inventory, name: str) -> str:
+    """Return a question with the closest hosts. All are named if they are equally close, as etcd-0 and etcd-1 often are."""
+
+    def similarity(host: str) -> float:
+        other = host if "." in name else host.partition(".")[0]
+        return difflib.SequenceMatcher(None, name.lower(), other.lower()).ratio()
+
+    same = [host.name for host in inventory.etcd.hosts if host.address.lower() == name.lower()]
+    same = same or list(filter(None, [match_host_name(name, inventory.host_names)]))
+    scores = {host: similarity(host) for host in inventory.host_names}
+    best = max(0.6, *scores.values())
+    closest = same or [host for host, score in scores.items() if score == best]
+    return f"Did you mean {' or '.join(closest[:_MAX_LISTED])}?" if closest else ""
+
+
+def _contradictions(inventory: Inventory, found: Decisions) -> Iterator[str]:
+    for flag, names in (("--lost", found.lost), ("--replace", found.replace)):
+        if found.survivor in names:
+            yield f"--survivor and {flag} both name {found.survivor}. The survivor keeps its data, so omit one of them."
+    if all(host.lost or host.replace for host in with_decisions(inventory, found).etcd.hosts):
+        yield (
+            "Every host would be declared lost or replaced, so no data would be kept. Leave out a host that has data. "
+            "If none has, use `--restore SNAPSHOT`."
+        )
