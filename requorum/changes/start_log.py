@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
+from requorum.facts.crash import FATAL
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import LOG
 
 FAILURES = 3
 """How often etcd must fail in the same way. A joiner may fail once or twice until every peer knows of it."""
 
-_FATAL = (
-    r'"level":"(fatal|panic)"| C \| |^[^ ]+ ([^ ]+ [^ ]+: )?(panic|fatal error): '
-    "|failed to verify flags|error verifying flags|flag provided but not defined|invalid (boolean )?value .* for "
-    "|has been permanently removed|Failed at step |docker: Error"
-)
-"""Matches a log line, with its time, in which etcd or its launcher says why it exits."""
 _EXITED = "[Mm]ain process exited, code="
 """systemd logs this even if etcd logs nothing, or logs to a file."""
 
@@ -28,7 +23,7 @@ logged() {{  # prints the lines of this start that match $1, so that an earlier 
 keeps_failing() {{
   [ $SECONDS -gt $log_read ] && ! etcd_lives || return 1
   # The lines are collected, because a pod's log may have only its newest container.
-  failures=$({{ echo "$failures"; logged '{_FATAL}|{_EXITED}'; }} | sort -u)
+  failures=$({{ echo "$failures"; logged '{FATAL}|{_EXITED}'; }} | sort -u)
   log_read=$SECONDS
   local count
   read -r count _ < <(tr -d 0-9 <<< "$failures" | sort | uniq -c | sort -rn)
@@ -36,7 +31,7 @@ keeps_failing() {{
 }}
 show_failure() {{
   local fatal
-  fatal=$({{ echo "$failures"; logged '{_FATAL}'; }} | grep -aE '{_FATAL}' | sort -u | tail -n 4)
+  fatal=$({{ echo "$failures"; logged '{FATAL}'; }} | grep -aE '{FATAL}' | sort -u | tail -n 4)
   if [ -n "$fatal" ]; then
     echo "etcd exited with this error:"
     sed -E 's/^[^ ]+ ([^ ]+ [^ ]+\[[0-9]+\]: )?//' <<< "$fatal"

@@ -25,7 +25,7 @@ from requorum.engine.survey.histories import find_unrelated, have_common_record,
 from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.data_dir import DataDir, unreadable
+from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.facts import api as members
 from requorum.facts import (
@@ -34,6 +34,7 @@ from requorum.facts import (
     certificates,
     client_host,
     config_files,
+    crash,
     leader_loss,
     machine,
     marker,
@@ -324,9 +325,11 @@ class Surveyor:
         return fresh if fresh.api.is_healthy else facts
 
     def _with_data(self, facts: HostFacts) -> HostFacts:
-        with ThreadPoolExecutor(max_workers=1) as pool:  # in parallel, because a container's log is slow to read
-            lost = pool.submit(self.leader_lost, facts)
+        with ThreadPoolExecutor(max_workers=2) as pool:  # in parallel, because a container's log is slow to read
+            lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
             data = self.data(facts)
+        if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
+            data = replace(data, crash=crashed.result())
         if (at := lost.result()) is not None:
             self.leaders_lost[facts.name, data.last] = at
         return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))
@@ -366,6 +369,15 @@ class Surveyor:
         """Return the Unix time at which a member lost its leader; None if it is unknown."""
         try:
             return leader_loss.parse(self.remotes[facts.name].run(harmless(leader_loss.COMMAND), seconds=15).stdout)
+        except RemoteError:
+            return None
+
+    def crash(self, facts: HostFacts) -> Crash | None:
+        """Return how a member crashes on its data; None if it responds, or if its service log shows no such crash."""
+        if facts.api.status is not None:
+            return None
+        try:  # not recorded: etcd may log keys
+            return crash.parse(self.remotes[facts.name].run(crash.COMMAND, seconds=20).stdout)
         except RemoteError:
             return None
 

@@ -22,6 +22,15 @@ MAX_COUNTED = 1000
 
 
 @dataclass(frozen=True, slots=True)
+class Crash:
+    """The fatal error with which etcd last exited, if its data was the cause."""
+
+    message: str
+    is_damaged: bool = True
+    """The files are damaged. Otherwise etcd exits only when its peers contradict them, and it could run alone."""
+
+
+@dataclass(frozen=True, slots=True)
 class DataDir:
     """What is known about a member from its data directory."""
 
@@ -61,6 +70,13 @@ class DataDir:
     """The first keys that a user may have written. They are searched only if the WAL was read from its first entry."""
     is_bare_control_plane: bool = False
     """The WAL accounts for all of the data, and contains only what an empty Kubernetes control plane writes by itself."""
+    crash: Crash | None = None
+    """Set if the service log shows that etcd crashes on this data, even if it could be read."""
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether Requorum or etcd has failed to read the files."""
+        return bool(self.error) or (self.crash is not None and self.crash.is_damaged)
 
     @property
     def has_wal(self) -> bool:
