@@ -263,7 +263,10 @@ def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -
         headline = f"The survivor is now {diagnosis.survivor or 'undetermined'}, not {survivor}."
     else:
         return []
-    return [Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(diagnosis.advice))]
+    return [
+        *diagnosis.repairable,
+        Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(diagnosis.advice)),
+    ]
 
 
 def check_restored_host(

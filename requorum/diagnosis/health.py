@@ -33,7 +33,7 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
         if not facts.alive:
             remedy += "\nBring the host up, or correct its entry in the inventory."
         return [Problem("check-host-unreachable", facts.name, summary, remedy)]
-    summary += " It is declared lost (`lost: true`), so the cluster runs with less redundancy."
+    summary += " It is declared lost, so the cluster runs with less redundancy."
     remedy = (
         "Bring the host up, empty or reprovisioned under the same name.\n"
         f"Then run `{invocation.command('recovery')}` to make it a member again.\n"
@@ -61,7 +61,7 @@ def check_not_declared_lost(facts: AnyFacts | UnreachableHost, members: Sequence
 
 def inventory_cleanup_notes(inventory: Inventory, members: Collection[str]) -> list[str]:
     """Describe the inventory settings that were meant for one recovery, and would apply to the next one unnoticed."""
-    etcd = inventory.etcd
+    etcd = inventory.written
     notes = [
         f"{host.name} is a member again. Remove its `lost: true` from the inventory. "
         "Otherwise a later recovery would go on without it whenever it is unreachable."

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum import invocation
+from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
@@ -19,6 +20,7 @@ from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_rest
 from requorum.diagnosis.verdict.lineage import own_id, removed_by
 from requorum.diagnosis.verdict.unreachable import Survey, login_advice, reached_hosts
 from requorum.diagnosis.verdict.unstarted import unstarted_members
+from requorum.diagnosis.wording import set_lost
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import ASIDE_PREFIX
@@ -280,8 +282,9 @@ def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inve
             f"{host.name} {host.responder}, but the login failed.\n{login_advice(host)}\nThen abort again."
             if host.alive
             else f"Bring up {host.name}, then abort again.\n"
-            "If it will not come back, set `lost: true` for it under etcd.hosts.\n"
+            f"If it will not come back, {set_lost(host.name)}.\n"
             f"It is then left as it is, and you can roll it back with {invocation.name('abort')} if it returns.",
+            UNDECIDED if host.alive else Decisions(lost=(host.name,)),
         )
         for host in unreachable
         if host.alive or not inventory.host(host.name).lost
@@ -409,7 +412,7 @@ def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Su
                 f"Member {member_id:x} ({', '.join(urls)}) is on no host of the inventory. "
                 f"Recovery {marker.recovery} may have fenced it.",
                 f"Add the host of {', '.join(urls)} to etcd.hosts in the inventory, then abort again.\n"
-                "If it will not come back, set `lost: true` for it.",
+                "If it will not come back, also name it with `--lost`.",
             )
         )
     return problems

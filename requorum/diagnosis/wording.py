@@ -12,6 +12,7 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
 
 RERUN = "Then rerun."
 
@@ -83,7 +84,17 @@ def rerun_with(decisions: Decisions) -> str:
 
 def set_lost(host: str) -> str:
     """Return the clause that tells the operator how to declare a host lost."""
-    return f"set `lost: true` for {host} in the inventory"
+    return rerun_with(Decisions(lost=(host,)))
+
+
+def acceptance(inventory: Inventory) -> str:
+    """Return the key or the flag with which the operator has accepted a loss. Approved plans contain this text."""
+    return "`accept_loss: true`" if inventory.written.accept_loss else "`--accept-loss`"
+
+
+def selection(inventory: Inventory) -> str:
+    """Return the start of a sentence that says how the operator has named the survivor."""
+    return f"{'`--survivor`' if inventory.decisions.survivor else 'The inventory'} selects {inventory.etcd.survivor}"
 
 
 def restore_command(snapshot: str) -> str:

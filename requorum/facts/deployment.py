@@ -35,10 +35,10 @@ _SET_UNIT = "Set `unit: {}` in the inventory, under `etcd` for all hosts or unde
 _IF_REPROVISIONED = (
     "If the host was reprovisioned, install and configure etcd like on the other members, with its own name and "
     "addresses. It will then join.\n"
-    "Or set `lost: true` for it under etcd.hosts to go on without it. Any data left on its disks is then ignored and lost."
+    "Or name it with `--lost` to go on without it. Any data left on its disks is then ignored and lost."
 )
 _IF_NODE_REINSTALLED = (
-    "If this kubeadm node was reinstalled, set `lost: true` for it under etcd.hosts and rerun. When the cluster is back, "
+    "If this kubeadm node was reinstalled, name it with `--lost` and rerun. When the cluster is back, "
     "delete its Node object and add it again with `kubeadm join --control-plane`."
 )
 _NAMES_ETCD = re.compile(r"""^\s*ExecStart\s*=(.*[\s/"'])?etcd([\s"'\\]|$)""", re.MULTILINE)
@@ -288,7 +288,7 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
         )
     is_blank = not (found.processes or found.data)
     if is_blank:
-        lost = "Or set `lost: true` for this host under etcd.hosts to go on without it."
+        lost = f"Or rerun with `--lost {host}` to go on without it."
         remedy = f"{remedy}\n{lost}" if moved else f"{_IF_NODE_REINSTALLED}\n{remedy}"
     remedy += f"\nIf a unit starts etcd here: {_SET_UNIT.format('NAME')}"
     return DiscoveryError(Problem("manifest-missing", host, summary, remedy), is_blank=is_blank)

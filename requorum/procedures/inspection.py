@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 
 from requorum.audit.records import HostSurveyed, VerdictGiven
 from requorum.diagnosis.client_hosts import add_client_hosts
@@ -15,7 +16,7 @@ from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.facts.host import UnreachableHost
 from requorum.procedures.base import Procedure
-from requorum.procedures.registry import Procedures
+from requorum.procedures.registry import Procedures, repairable_faults, unknown_repairs
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -53,6 +54,9 @@ def examine(run: Run, breaking: str = "") -> None:
         run.diagnosis = platform.amend_diagnosis(run, run.diagnosis)
     for procedure in procedures:
         run.diagnosis = procedure.conclude(run.diagnosis)
+    run.diagnosis = _refuse_unknown_repairs(run)
+    if run.mode == "checks":
+        run.diagnosis = replace(run.diagnosis, repairable=repairable_faults(run))
     if run.mode == "plan":
         run.make_model()
 
@@ -67,6 +71,15 @@ def _diagnose(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
         found = procedure.diagnose(found)
     run.adopt_recovery()  # a new restore has dropped the markers of the recovery that it supersedes
     return add_client_hosts(run.inventory, run.survey, run.client_hosts, found)
+
+
+def _refuse_unknown_repairs(run: Run) -> Diagnosis:
+    """Let an unknown repair replace all other problems, because their remedies ignore what it has changed."""
+    found, problems = run.current_diagnosis, tuple(unknown_repairs(run))
+    if not problems:
+        return found
+    rollback = found.rollback and replace(found.rollback, problems=problems)
+    return replace(found, problems=(), advice=(), rollback=rollback).refused(problems)
 
 
 def _seconds_to_wait(run: Run, breaking: str) -> float:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from requorum import __version__, invocation
 from requorum.engine.run import Run
 from requorum.problems import Problem
 from requorum.procedures.abort import AbortProcedure
@@ -29,6 +32,32 @@ class Procedures:
         """Those that the run carries out, under one confirmation."""
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
+
+
+def unknown_repairs(run: Run) -> list[Problem]:
+    """Return the repairs in the markers that this run can neither finish nor undo. It must not remove their record."""
+    kinds = {kind.name: kind for kind in REPAIRS}
+    problems = []
+    for name, work in {one.name: one for marker in run.own_markers for one in marker.repairs}.items():
+        kind = kinds.get(name)
+        if kind is None or not kind.is_available():
+            why = (
+                f"This runbook lacks its steps, {kind.steps_file}."
+                if kind
+                else f"Requorum {__version__} does not know it."
+            )
+            summary = f"Recovery {run.recovery} has begun the repair `{name}` on {', '.join(work.hosts)}. {why}"
+            remedy = "Finish or abort it with the version of Requorum and the runbook that began it."
+            problems.append(Problem("repair-unknown", "", summary, remedy))
+    return problems
+
+
+def repairable_faults(run: Run) -> tuple[Problem, ...]:
+    """Return the faults that the run's repairs would correct, each with the command that does so."""
+    when = "" if run.current_diagnosis.may_continue else ", once the other problems are resolved"
+    remedy = f"{invocation.name('recovery')} repairs this{when}:\n  {invocation.command('recovery')}"
+    faults = (fault for one in Procedures(run).repairs if one.applies() for fault in one.findings())
+    return tuple(replace(fault, remedy=remedy) for fault in faults)
 
 
 def uncorrected(run: Run, problems: list[Problem]) -> list[Problem]:

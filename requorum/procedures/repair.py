@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import ClassVar
 
-from requorum import invocation
+from requorum import bundle, invocation
 from requorum.audit.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.terms import REPAIR
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -33,6 +33,8 @@ class Repair(Procedure):
     """One word that identifies the repair in markers, plans and journals. It is a stored format."""
     title: ClassVar[str]
     """What it does, such as "Free space"."""
+    steps_file: ClassVar[str] = ""
+    """The file in runbook/ that has its steps, if it has any. A site's copy of an earlier runbook lacks that file."""
     no_return: ClassVar[str] = ""
     """What an abort cannot undo, such as "compacting the history"."""
     no_return_step: ClassVar[str] = ""
@@ -49,6 +51,10 @@ class Repair(Procedure):
     @abstractmethod
     def describe(self) -> str:
         """Return what will happen on those hosts, for the confirmation. Leave out numbers that keep changing."""
+
+    def findings(self) -> Iterable[Problem]:
+        """Return the faults on `work.hosts` as a check reports them. The remedy, to run a recovery, is added."""
+        return [Problem("repair-needed", name, f"It needs a repair: {self.title}.") for name in self.work.hosts]
 
     def details(self) -> Mapping[str, str]:
         """Return what a resumed run or an abort cannot find out again. The marker keeps the first value of each key."""
@@ -71,6 +77,11 @@ class Repair(Procedure):
         return ""
 
     # What every repair shares
+
+    @classmethod
+    def is_available(cls) -> bool:
+        """Return whether the runbook has the repair's steps. Without them the repair never applies."""
+        return not cls.steps_file or (bundle.ROOT / "runbook" / cls.steps_file).is_file()
 
     @classmethod
     def role(cls, *, once: bool = False) -> LocalRole:
@@ -106,6 +117,8 @@ class Repair(Procedure):
 
     def _pending(self) -> RepairWork | None:
         """Return what earlier runs have begun and what is found now. An abort and a restore begin no repair."""
+        if not self.is_available():
+            return None
         run, recorded = self.run, self._recorded()
         is_restore = run.options.get(RESTORE_OPTION) or any(marker.restore for marker in run.own_markers)
         may_begin = run.mode != "abort" and not is_restore

@@ -118,7 +118,7 @@ def test_unreachable_hosts_that_are_not_declared_lost_are_refused(lab3: Lab) -> 
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    advice = [f"set `lost: true` for {lab3.host(one).name} in the inventory" for one in lost]
+    advice = [f"rerun with `--lost {lab3.host(one).name}`" for one in lost]
     says = [*advice, "[host-not-declared-lost]", "The member may be running.", "Nothing was changed."]
     assert_outcome(done, exit=6, outcome="refused", verdict="unproven", says=says)
 

@@ -148,7 +148,7 @@ def test_unreachable_host_whose_etcd_is_running_is_refused(lab3: Lab) -> None:
     _stop_sshd(lab3, LOST)
     says = ["[host-still-running] etcd-1.example.com", *_listening_phrases(lab3), "Fix SSH", "Or power the host off"]
     done = refused(lab3, "unproven", says)
-    assert "lost: true" not in done.flat
+    assert "--lost" not in done.flat
 
 
 @full
@@ -250,7 +250,7 @@ def test_unreachable_host_that_may_have_the_newest_data_is_refused(labs: Labs) -
     lab5 = labs(members=5)
     writes = broken(lab5, ["etcd-1", "etcd-2", "etcd-3"], "destroyed")
     lab5.power_off("etcd-4")
-    refused(lab5, "unproven", ["set `lost: true` for etcd-4.example.com"])
+    refused(lab5, "unproven", ["rerun with `--lost etcd-4.example.com`"])
     lab5.boot("etcd-4")
     recovers(lab5, writes, [])
 

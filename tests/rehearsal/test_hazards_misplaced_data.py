@@ -49,10 +49,10 @@ def test_data_moved_aside_by_hand_is_refused_until_resolved(lab3: Lab, is_needed
     """The advice offers two commands: one puts the data back and loses no write, the other unblocks the recovery."""
     writes = _behind(lab3)
     in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
-    done = refused(lab3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "lost: true"])
+    done = refused(lab3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--lost"])
     option = r"put\s+it\s+back" if is_needed else r"move\s+it\s+out\s+of\s+the\s+way"
     # Each host's remedy ends with how to declare that host lost.
-    advised = re.findall(rf"{option}:\n +([^\n]+).*?`lost: true`\s+for\s+(etcd-\d)", done.output, re.DOTALL)
+    advised = re.findall(rf"{option}:\n +([^\n]+).*?`--lost\s+(etcd-\d)", done.output, re.DOTALL)
     commands = {host: command for command, host in advised}
     assert sorted(commands) == LOST, done.output
     in_parallel(lambda host: lab3.run(host, commands[host]), LOST)

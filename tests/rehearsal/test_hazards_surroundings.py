@@ -106,7 +106,7 @@ def test_unreachable_survivor_of_an_unfinished_run_is_refused(lab3: Lab) -> None
     says = [
         "etcd-0.example.com: The unfinished recovery 20261105T030000Z by ada@desk may have forced this host",
         "Bring the host up with its data",
-        "If it will not come back, set `lost: true` for etcd-0.example.com",
+        "If it will not come back, rerun with `--lost etcd-0.example.com`",
     ]
     done = refused(lab3, "unproven", says)
     assert "systemctl start etcd" not in done.flat

@@ -66,8 +66,8 @@ def test_stale_survivor_in_the_inventory_is_refused(labs: Labs, tmp_path: Path) 
     says = [
         f"etcd-4.example.com lacks {LATER} revisions",
         "etcd-0.example.com has more data",
-        "accept_loss: true",
-        "survivor: auto",
+        "--accept-loss",
+        "rerun with `--survivor ",
     ]
     done = refused(lab5, "unproven", says, inventory=inventory_with_survivor(lab5, tmp_path / "i.yaml", "etcd-4"))
     entries = re.search(r"and (\d+) WAL entries that etcd-0\.example\.com has", done.flat)
@@ -175,7 +175,7 @@ def test_damaged_member_is_replaced_once_declared_lost(lab3: Lab, tmp_path: Path
     refused(lab3, "restartable", [start_advice("etcd-1"), "Do not start etcd on this data", *says])
     start(lab3, LOST)
     lab3.wait_healthy(LOST)
-    refused(lab3, "degraded", ["Do not start etcd on this data", "set `lost: true` for etcd-0.example.com", *says])
+    refused(lab3, "degraded", ["Do not start etcd on this data", "rerun with `--lost etcd-0.example.com`", *says])
     done = run(lab3, inventory=declared_lost(lab3, ["etcd-0"], tmp_path / "i.yaml"))
     assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(done)

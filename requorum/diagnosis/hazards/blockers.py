@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.preflight.authentication import denial
 from requorum.diagnosis.verdict.unreachable import (
@@ -15,7 +16,13 @@ from requorum.diagnosis.verdict.unreachable import (
     login_advice,
     reached_hosts,
 )
-from requorum.diagnosis.wording import RERUN, command, lines, names_of, set_lost
+from requorum.diagnosis.wording import (
+    RERUN,
+    command,
+    lines,
+    names_of,
+    set_lost,
+)
 from requorum.etcd.config.model import split_urls
 from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
@@ -175,6 +182,7 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
             survivor,
             f"The unfinished recovery {marker.recovery} by {marker.operator} may have forced this host. {reason}",
             bring_up_advice(survivor, inventory, survey),
+            lost_decision(survivor, inventory, survey),
         )
         for survivor, marker in sorted(by_survivor.items())
         if (reason := _why_data_is_unknown(survivor, inventory, survey))
@@ -194,6 +202,7 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
             host.name,
             f"The recovered cluster may be on this host. {reason}",
             bring_up_advice(host.name, inventory, survey),
+            lost_decision(host.name, inventory, survey),
         )
         for host in inventory.etcd.hosts
         if (reason := _why_data_is_unknown(host.name, inventory, survey))
@@ -208,7 +217,7 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
             f"The recovered cluster may be on the host of {member.name} ({', '.join(member.peer_urls)}), "
             "which is not in the inventory.",
             f"Put the host of {member.name} back under etcd.hosts in the inventory. "
-            "Add `lost: true` if it will not come back.",
+            "If it will not come back, also name it with `--lost`.",
         )
         for member in absent.values()
         if not any(host_of(url) in known for url in member.peer_urls)
@@ -232,7 +241,7 @@ def bring_up_advice(name: str, inventory: Inventory, survey: Survey) -> str:
     if facts is None:
         return lines(
             "Put the host back under etcd.hosts in the inventory. If it was renamed there, restore its old name.",
-            f"If it will not come back, add `lost: true`. {consequence}",
+            f"If it will not come back, then {set_lost(name)}. {consequence}",
         )
     if is_listening(addresses_of_host(name, inventory, survey), survey):
         return f"Fix SSH on the host, or power it off. {RERUN}"
@@ -241,6 +250,14 @@ def bring_up_advice(name: str, inventory: Inventory, survey: Survey) -> str:
     return lines(
         f"Bring the host up with its data. {RERUN}", f"If it will not come back, {set_lost(name)}. {consequence}"
     )
+
+
+def lost_decision(name: str, inventory: Inventory, survey: Survey) -> Decisions:
+    """Return the decision that `bring_up_advice` offers. There is none while something responds on the host."""
+    facts = survey.get(name)
+    if facts is None or (isinstance(facts, UnreachableHost) and facts.alive):
+        return UNDECIDED
+    return UNDECIDED if is_listening(addresses_of_host(name, inventory, survey), survey) else Decisions(lost=(name,))
 
 
 def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey) -> str:

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 
-from requorum.diagnosis.wording import RERUN, command, lines, restore_command, set_lost
+from requorum.decisions import Decisions
+from requorum.diagnosis.wording import (
+    RERUN,
+    command,
+    lines,
+    restore_command,
+    set_lost,
+)
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_PREFIX
@@ -81,7 +88,9 @@ def find_misplaced_data(
         if not inventory.host(facts.name).lost and _may_have_newer_data(facts, revision):
             summary, remedy = _explain(facts, revision, max_revision)
             abandon = f"To continue without this data, {set_lost(facts.name)}. Writes that only it has are then lost."
-            problems.append(Problem("misplaced-data", facts.name, summary, lines(remedy, abandon)))
+            problems.append(
+                Problem("misplaced-data", facts.name, summary, lines(remedy, abandon), Decisions(lost=(facts.name,)))
+            )
     return problems
 
 

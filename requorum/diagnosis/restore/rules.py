@@ -1,7 +1,7 @@
 """Decide whether a snapshot may be restored, and on which hosts.
 
 Invariant: a restore begins only if every host was read or is declared lost, and no host has data that the snapshot may
-lack, unless the inventory says `accept_loss: true`. Once begun, it continues only with the same snapshot, token and members.
+lack, unless the operator accepts that loss. Once begun, it continues only with the same snapshot, token and members.
 
 Readable data counts as contained in the snapshot only if both have one history, and neither its database nor its WAL goes
 beyond the snapshot's revision. Damaged data is no loss, except for a database that can still be read.
@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from requorum import invocation
+from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.preflight.certificates import host_time
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
@@ -26,7 +27,15 @@ from requorum.diagnosis.verdict.unreachable import (
     unreachable_host_problem,
     unreachable_member_problem,
 )
-from requorum.diagnosis.wording import RERUN, as_sentence, command, lines, names_of
+from requorum.diagnosis.wording import (
+    RERUN,
+    acceptance,
+    as_sentence,
+    command,
+    lines,
+    names_of,
+    rerun_with,
+)
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -115,7 +124,9 @@ def _repeat(cluster: RestoredCluster) -> Decision:
     """The cluster comes from this very snapshot. `accept_loss` does not count: it may be left over from that restore."""
     marker = cluster.marker
     done = f"The cluster was already restored from this snapshot, by recovery {marker.recovery} of {marker.operator}."
-    again = f"To discard it and restore the snapshot again, remove {RESTORED_PATH} on every host and set `accept_loss: true`."
+    again = (
+        f"To discard it and restore the snapshot again, remove {RESTORED_PATH} on every host and add `--accept-loss`."
+    )
     if cluster.is_serving:
         return Decision((done, again), is_already_restored=True)
     remedy = lines(
@@ -135,7 +146,7 @@ def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
 
 
 def _weigh_losses(decision: Decision, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Decision:
-    """Add what would be lost on `holders`, and refuse unless the inventory accepts it."""
+    """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
     inventory = hosts.inventory
     found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.host(f.name).lost) for f in holders}
     losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
@@ -144,21 +155,19 @@ def _weigh_losses(decision: Decision, hosts: Hosts, holders: Sequence[HostFacts]
     if inventory.etcd.accept_loss:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in found.items() if texts)
-        accepted = (
-            f"That includes whatever only the data on {names} has, as `accept_loss: true` allows. It is moved aside."
-        )
+        accepted = f"That includes whatever only the data on {names} has, as {acceptance(inventory)} allows. It is moved aside."
         return replace(decision, proof=(*decision.proof, *losses), loss=lines(_SINCE_SNAPSHOT, accepted))
     is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
     headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
     summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
+    accept = Decisions(accept_loss=True)
     is_begun = decision.restore is not None and bool(decision.restore.token)
     remedy = lines(
         "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
         command(invocation.command("abort" if is_begun else "recovery", restore="")),
-        "To give it up, set this line under `etcd:` in the inventory, then rerun. The data is then moved aside.",
-        command("accept_loss: true"),
+        f"To give it up, {rerun_with(accept)}. The data is then moved aside.",
     )
-    return Decision(decision.proof, (Problem("restore-would-lose-data", "", summary, remedy),))
+    return Decision(decision.proof, (Problem("restore-would-lose-data", "", summary, remedy, accept),))
 
 
 def _describe_host(facts: HostFacts | UnreachableHost) -> str:
@@ -190,10 +199,11 @@ def _unfinished(cluster: RestoredCluster, snapshot: Snapshot | None, *, needs_re
 def _missing_hosts(hosts: Hosts, cluster: RestoredCluster) -> list[Problem]:
     """Refuse to start a cluster without one of the members that the first run has fixed."""
     reached = {facts.name for facts in hosts.reached}
+    lost = Decisions(lost=tuple(name for name in cluster.restore.hosts if name in hosts.survey.keys() - reached))
     remedy = lines(
         f"Bring the host up, under this name in the inventory. {RERUN}",
-        "If it will not come back, set `lost: true` for it, undo the restore, and restore again without it:",
-        command(invocation.command("abort")),
+        "If it will not come back, undo the restore, and then restore again without it:",
+        command(invocation.command("abort", adding=lost)),
     )
     return [
         Problem("restore-host-missing", name, "It is a member of the unfinished restore, but was not reached.", remedy)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.hazards.blockers import bring_up_advice
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.blockers import bring_up_advice, lost_decision
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import is_half_forced, removals
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
@@ -159,6 +160,7 @@ def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, su
                 "Do not start etcd on the other hosts until then.",
                 f"If the data is gone for good, {set_lost(survivor.host)}. All {survivor.writes} are then lost.",
             ),
+            Decisions(lost=(survivor.host,)),
         )
         for survivor in undeclared
     ]
@@ -173,6 +175,7 @@ def _possible_joiners(lost: Mapping[str, LostSurvivor], inventory: Inventory, su
             name,
             f"It is unreachable, and may have joined the recovered cluster. It may have the {writes}.",
             bring_up_advice(name, inventory, survey),
+            lost_decision(name, inventory, survey),
         )
         for name, facts in survey.items()
         if lost and not isinstance(facts, HostFacts) and not is_declared_lost(name, inventory, survey)

@@ -48,7 +48,7 @@ from requorum.diagnosis.verdict.members import (
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, choose_survivor
 from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, reached_hosts
-from requorum.diagnosis.wording import lines, member_name
+from requorum.diagnosis.wording import acceptance, lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.api import Member, MemberList
@@ -143,6 +143,8 @@ class Diagnosis:
     """What an abort will do; None in any other run."""
     repairs: tuple[RepairWork, ...] = ()
     """The repairs that the run makes or rolls back."""
+    repairable: tuple[Problem, ...] = ()
+    """The faults that those repairs correct, as a check reports them."""
 
     @property
     def acts(self) -> bool:
@@ -332,7 +334,8 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         return _unproven(proof, choice.problems)
     uninspected = describe_uninspected(reached_hosts(outage.survey), hosts.inventory, choice.survivor.revision)
     unverified = (
-        f"If member {member.hex_id} has started after all, writes that only it has are lost, as `accept_loss: true` allows."
+        f"If member {member.hex_id} has started after all, writes that only it has are lost, "
+        f"as {acceptance(hosts.inventory)} allows."
         for member in outage.unverified
     )
     loss = lines(choice.loss, uninspected, *unverified)

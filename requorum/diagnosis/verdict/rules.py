@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from requorum import invocation
+from requorum.decisions import Decisions
 from requorum.diagnosis.addresses import cannot_listen, moved_member_still_voting
 from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
@@ -40,7 +41,17 @@ from requorum.diagnosis.verdict.unreachable import (
     unreachable_host_problem,
     unreachable_member_problem,
 )
-from requorum.diagnosis.wording import RERUN, as_sentence, command, lines, member_names, names_of, set_lost
+from requorum.diagnosis.wording import (
+    RERUN,
+    as_sentence,
+    command,
+    lines,
+    member_names,
+    names_of,
+    rerun_with,
+    selection,
+    set_lost,
+)
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.v2_api import V3_DOWN_ADVICE
@@ -128,13 +139,14 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
     named = quorum.hosts.inventory.etcd.survivor
     if not named or named in quorum.member_hosts:
         return []
+    running = Decisions(survivor=quorum.anchor.name)
     return [
         Problem(
             "survivor-not-member",
             "",
-            f"The inventory sets `survivor: {named}`, but that host is not a member of the running cluster.",
+            f"{selection(quorum.hosts.inventory)}, but that host is not a member of the running cluster.",
             lines(
-                "If the running cluster is yours, set `survivor: auto`.",
+                f"If the running cluster is yours, {rerun_with(running)}.",
                 f"If {named} has your data, stop etcd on the other hosts.",
             ),
         )
@@ -353,6 +365,7 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     if outage.hosts.inventory.etcd.accept_loss and outage.hosts.inventory.etcd.survivor:
         return []
     best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
+    accepted = Decisions(survivor=outage.hosts.inventory.etcd.survivor or best.name, accept_loss=True)
     return [
         Problem(
             "unstarted-member-unverified",
@@ -361,10 +374,9 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
             f"{outage.newest.name} ended. The lost members could have continued with it, so it may have later writes.",
             lines(
                 "If a host has that address, add it to etcd.hosts in the inventory.",
-                "If the member never started, set these two lines under `etcd:` in the inventory, then rerun:",
-                command(f"survivor: {best.name}"),
-                command("accept_loss: true"),
+                f"If the member never started, {rerun_with(accepted)}.",
             ),
+            accepted,
         )
         for member in outage.unverified
     ]
@@ -424,6 +436,7 @@ def _damaged_data_problem(facts: HostFacts) -> Problem:
             "Do not start etcd on this data. Repair it, or put back an undamaged disk.",
             f"If it is damaged for good, {set_lost(facts.name)}. The data is then moved aside and kept.",
         ),
+        Decisions(lost=(facts.name,)),
     )
 
 

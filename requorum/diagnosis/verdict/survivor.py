@@ -1,7 +1,7 @@
 """Choose the survivor: the member whose data becomes the new cluster.
 
-Invariant: no reached member can keep more of the Raft log than the survivor, unless the inventory says
-`accept_loss: true`. Members are ranked as in a Raft election, by the term and then the index of their last WAL entry.
+Invariant: no reached member can keep more of the Raft log than the survivor, unless the operator accepts
+that loss. Members are ranked as in a Raft election, by the term and then the index of their last WAL entry.
 A member on which a forced start would panic, or would keep wrong entries, is never chosen.
 
 What a forced start keeps follows `restartAsStandaloneNode` in etcd's etcdserver/raft.go. The *tail* of a WAL is its
@@ -14,8 +14,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
-from requorum.diagnosis.wording import lines, restore_command
+from requorum.diagnosis.wording import acceptance, lines, rerun_with, restore_command, selection
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.facts.api import Member
@@ -177,11 +178,13 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
         return Choice(refusals, problems=(_no_eligible_survivor(newest),))
     chosen = _best(eligible) if named is None else next((c for c in eligible if c.name == named), None)
     if chosen is None:
+        best = Decisions(survivor=_best(eligible).name)
         problem = Problem(
             "survivor-not-eligible",
             "",
-            f"The inventory sets `survivor: {named}`, but that host is not a candidate.",
-            f"Set `survivor: auto`, or one of: {', '.join(c.name for c in eligible)}.",
+            f"{selection(inventory)}, but that host is not a candidate.",
+            f"The candidates are: {', '.join(c.name for c in eligible)}. To use the best one, {rerun_with(best)}.",
+            best,
         )
         return Choice(refusals, problems=(problem,))
     is_behind = chosen.extent < newest.extent
@@ -193,8 +196,8 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
     reason = "No candidate can keep more data." if unkeepable else "No candidate has more data."
     if is_behind:
         shortfall = _describe_shortfall(chosen, newest)
-        loss = lines(shortfall, "They are lost, as `accept_loss: true` allows.", loss)
-        reason = f"The inventory selects it and accepts the loss. {shortfall}"
+        loss = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", loss)
+        reason = f"The operator has selected it and accepts the loss. {shortfall}"
     evidence = (
         *(f"Candidate {c.description}." for c in eligible),
         *refusals,
@@ -226,36 +229,37 @@ def _survivor_behind(
     is_named = inventory.etcd.survivor is not None
     best_eligible, newest = _best(eligible), _best(ranked)
     best_without_tail = _best([replace(c, keep_tail=False) for c in ranked])
+    anyway = recommended = Decisions(survivor=chosen.name, accept_loss=True)
     options = []
     if newest.refusal and best_without_tail.name == newest.name and not best_without_tail.refusal:
+        select = f", and {rerun_with(Decisions(survivor=newest.name))}" * is_named
         options.append(
-            f"To make {newest.name} the survivor, set `keep_tail: false`{' and `survivor: auto`' * is_named} under "
-            f"`etcd:` in the inventory. Its WAL entries above {newest.committed} are then lost."
+            f"To make {newest.name} the survivor, set `keep_tail: false` under `etcd:` in the inventory{select}. "
+            f"Its WAL entries above {newest.committed} are then lost."
         )
     if chosen.extent < best_eligible.extent:
         complete = best_eligible.extent >= newest.extent
         gain = "That avoids this loss." if complete else "It has the most data of the members that can be forced."
-        options.append(f"To use {best_eligible.name}, set `survivor: auto` in the inventory. {gain}")
+        recommended = Decisions(survivor=best_eligible.name, accept_loss=not complete)
+        options.append(f"To use {best_eligible.name}, {rerun_with(recommended)}. {gain}")
     if newest.refusal and chosen.revision < newest.revision:
         options += [
             f"To keep the data of {newest.name} (revision {newest.revision}), leave it as it is. "
             "Ask for help, or restore the cluster from a copy of its member/snap/db:",
             restore_command(f"{newest.name}:COPY"),
         ]
-    select = "" if is_named else f"`survivor: {chosen.name}` and "
-    undeclare = f" Also remove `lost: true` from {chosen.name}." if inventory.host(chosen.name).lost else ""
     options.append(
-        f"To use {chosen.name} anyway, set {select}`accept_loss: true` under `etcd:` in the inventory.{undeclare} "
+        f"To use {chosen.name} anyway, {rerun_with(anyway)}. "
         "What it lacks is then lost. The data of the other members is moved aside and kept."
     )
-    why = f"The inventory selects {chosen.name}" if is_named else f"{chosen.name} is the best member that can be forced"
+    why = selection(inventory) if is_named else f"{chosen.name} is the best member that can be forced"
     summary = lines(
         f"{why}, but {newest.name} has more data.",
         _describe_shortfall(chosen, newest),
         f"{newest.description}.",
         f"{chosen.description}.",
     )
-    return Problem("survivor-behind", "", summary, lines(*options))
+    return Problem("survivor-behind", "", summary, lines(*options), recommended)
 
 
 def describe_loss(survivor: Candidate) -> str:

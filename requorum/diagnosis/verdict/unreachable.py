@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.wording import as_sentence, lines, member_name, set_lost
+from requorum.decisions import Decisions
+from requorum.diagnosis.wording import (
+    as_sentence,
+    lines,
+    member_name,
+    set_lost,
+)
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -135,7 +141,7 @@ def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) ->
 
 
 def login_advice(facts: UnreachableHost) -> str:
-    """Return what to do about a host whose SSH server refuses the login. While it responds, `lost: true` is ignored."""
+    """Return what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
     if facts.jump:
         return as_sentence(facts.advice)
     return lines(as_sentence(facts.advice), f"If the host is broken for good, power it off and {set_lost(facts.name)}.")
@@ -153,7 +159,7 @@ def unreachable_member_problem(member: Member | DbMember, name: str, survey: Sur
         f"The host of member {name or member_name(member)} ({', '.join(member.peer_urls)}) is not in the inventory.",
         lines(
             f"Add the host of {name or member_name(member)} to etcd.hosts in the inventory, with {addresses}.",
-            "Add `lost: true` if it will not come back.",
+            "If it will not come back, also name it with `--lost`.",
             "If the inventory already lists that machine under another name, give that entry this address instead.",
         ),
     )
@@ -177,6 +183,7 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
         facts.name,
         failure,
         lines("Bring the host up.", f"If it will not come back by itself, {set_lost(facts.name)}."),
+        Decisions(lost=(facts.name,)),
     )
 
 

@@ -199,7 +199,7 @@ def test_host_without_a_unit_is_described_truthfully(host: FakeSystemdHost, has:
         "process": "etcd is running as process 7 (in /user.slice/session-3.scope), but",
     }
     assert expected[has] in error.problem.summary
-    assert error.is_blank == (has == "nothing") == ("lost: true" in error.problem.remedy)
+    assert error.is_blank == (has == "nothing") == ("--lost" in error.problem.remedy)
 
 
 @pytest.mark.parametrize("optional", ["", "-"])

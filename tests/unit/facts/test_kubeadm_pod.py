@@ -119,7 +119,7 @@ def test_manifest_from_before_an_upgrade_is_not_recommended(host: FakeSystemdHos
 def test_node_that_was_reset_is_blank(host: FakeSystemdHost) -> None:
     on(host, KUBEADM.directory).mkdir(parents=True)
     error = error_on(host)
-    assert (error.problem.code, error.is_blank, "lost: true" in error.problem.remedy) == (
+    assert (error.problem.code, error.is_blank, "--lost" in error.problem.remedy) == (
         "manifest-missing",
         True,
         True,

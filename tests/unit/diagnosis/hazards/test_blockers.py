@@ -192,7 +192,7 @@ def test_lost_survivor_that_listens_is_refused() -> None:
     found = refused(unreachable(0), hearing, stopped(2, fenced=True, marker=recovery_marker(0)), lost=(0,))
     assert f"{peer(0)} accepts connections from {name(1)}" in proof(found)
     assert f"{name(0)}: Fix SSH" in advice(found)
-    assert "lost: true" not in found.advice[0]
+    assert "--lost" not in found.advice[0]
 
 
 def test_lost_survivor_that_refuses_the_login_is_refused() -> None:
@@ -237,7 +237,7 @@ def test_survivor_that_listens_is_running_even_if_declared_lost(declared: tuple[
     found = refused(unreachable(0), fenced(1, listening_peer_urls=(peer(0),)), fenced(2), lost=declared)
     assert f"{peer(0)} accepts connections from {name(1)}" in proof(found)
     assert f"{name(0)}: Fix SSH" in advice(found)
-    assert not any("lost: true" in line for line in found.advice)
+    assert not any("--lost" in line for line in found.advice)
 
 
 def test_survivor_with_unreadable_data_may_have_removed_the_fenced_members() -> None:

@@ -72,7 +72,7 @@ def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) ->
     assert expected in proof(refused)
     assert (refused.problems[-1].code, refused.problems[-1].host) == ("misplaced-data", name(1))
     assert expected in refused.problems[-1].summary
-    assert "lost: true" in refused.problems[-1].remedy
+    assert "--lost" in refused.problems[-1].remedy
     declared = found(host, lost=True)
     assert (declared.verdict, declared.acts) == (Verdict.LOST, True)
     assert f"{name(1)} is declared lost, so its data was not inspected" in declared.loss
@@ -85,7 +85,7 @@ def test_misplaced_data_on_a_host_that_joined_later_blocks_it_too(host: HostFact
     hosts = survey(stopped(0, data(0, members(0, 2, 3))), host, unreachable(2), unreachable(3))
     refused = diagnose(inventory(4, lost=[2, 3]), hosts)
     assert (refused.verdict, refused.acts) == (Verdict.UNPROVEN, False)
-    assert any(line.startswith(f"{name(1)}: ") and "lost: true" in line for line in refused.advice)
+    assert any(line.startswith(f"{name(1)}: ") and "--lost" in line for line in refused.advice)
     declared = diagnose(inventory(4, lost=[1, 2, 3]), hosts)
     assert (declared.verdict, declared.survivor, declared.acts) == (Verdict.LOST, name(0), True)
 

@@ -57,7 +57,7 @@ def test_old_members_are_not_started_until_the_lost_survivor_is_declared_lost(
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     output = text(found)
     assert LOST in output
-    assert f"`lost: true` for {name(0)}" in output
+    assert f"`--lost {name(0)}`" in output
     assert codes(found) == [("forced-data-lost", name(0))]
     assert "systemctl start" not in output
     declared = diagnose(inventory(lost=[0]), hosts)

@@ -77,14 +77,14 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
         found
     )
     assert f"{name(more)} cannot be the survivor. {refusal}" in proof(found)
-    assert f"set `survivor: {name(0)}` and `accept_loss: true` under `etcd:`" in advice(found)
+    assert f"rerun with `--survivor {name(0)} --accept-loss`" in advice(found)
     assert f"To keep the data of {name(more)} (revision 60)" in advice(found)
     assert re.search(r"--restore \S+:COPY", advice(found))
     named = replace(declared, etcd=replace(declared.etcd, survivor=name(0)))
     again = diagnose(named, survey(*hosts))
     assert (again.verdict, again.may_continue) == (Verdict.UNPROVEN, False)
     assert f"The inventory selects {name(0)}, but {name(more)} has more data" in proof(again)
-    assert "set `survivor: auto`" not in advice(again), "that would choose the same member"
+    assert f"To use {name(0)}, rerun" not in advice(again), "that would choose the same member"
     accepted = diagnose(replace(named, etcd=replace(named.etcd, accept_loss=True)), survey(*hosts))
     assert (accepted.verdict, accepted.survivor, accepted.acts) == (Verdict.LOST, name(0), True)
     assert accepted.loss.startswith(
@@ -121,8 +121,9 @@ def test_advice_does_not_promise_no_loss_if_an_ineligible_member_has_more() -> N
     hosts = [with_data(0, six), with_data(1, six, **low), with_data(2, six, last=(2, 120), stale=True)]
     found = diagnose(inventory(6, survivor=1), survey(*hosts, *(emptied(n) for n in (3, 4, 5))))
     assert f"{name(2)} has more data" in proof(found)
-    assert f"To use {name(0)}, set `survivor: auto` in the inventory. It has the most data of the members" in advice(
-        found
+    assert (
+        f"To use {name(0)}, rerun with `--survivor {name(0)} --accept-loss`. It has the most data of the members"
+        in advice(found)
     )
 
 

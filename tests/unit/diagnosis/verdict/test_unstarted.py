@@ -118,7 +118,7 @@ def test_member_that_could_have_continued_with_the_lost_ones_needs_accept_loss()
     hosts = survey(stopped(0, data(0, listed)), emptied(1), emptied(2))
     refused = diagnose(inventory(), hosts)
     assert ("unstarted-member-unverified", "") in codes(refused)
-    assert f"  survivor: {name(0)}\n  accept_loss: true" in advice(refused)
+    assert f"`--survivor {name(0)} --accept-loss`" in advice(refused)
     accepted = diagnose(inventory(survivor=0, accept_loss=True), hosts)
     assert (accepted.verdict, accepted.missing) == (Verdict.LOST, ())
     assert "If member a9 has started after all" in accepted.loss

@@ -164,7 +164,7 @@ def test_voter_added_by_the_last_wal_entry_must_be_accounted_for(committed: bool
             inventory(3 + known, lost=[1, 2]),
             survey(stopped(0, stored), *(unreachable(n) for n in range(1, 3 + known))),
         )
-        refused(found, Verdict.UNPROVEN, f"`lost: true` for {name(3)}" if known else "Add the host of m3")
+        refused(found, Verdict.UNPROVEN, f"`--lost {name(3)}`" if known else "Add the host of m3")
     assert (
         diagnose(inventory(4, lost=[1, 2, 3]), survey(stopped(0, stored), *map(unreachable, (1, 2, 3)))).verdict
         is Verdict.LOST
@@ -272,7 +272,7 @@ def test_lost_host_that_listens_is_not_removed_from_a_quorum() -> None:
 def test_unreadable_data_does_not_count_as_gone() -> None:
     broken = facts(1, data=unreadable("the database cannot be read: I/O error"))
     hosts = survey(leaderless(0), broken, emptied(2))
-    refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "cannot be read", "lost: true")
+    refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "cannot be read", "--lost")
     assert diagnose(inventory(lost=[1]), hosts).verdict is Verdict.LOST
 
 
@@ -291,7 +291,7 @@ def test_database_ahead_of_its_wal_must_not_be_started() -> None:
     """It does not count as gone either. It may have the only copy of some writes, so the operator must decide."""
     hosts = survey(stopped(0), ahead(1), emptied(2))
     found = diagnose(inventory(), hosts)
-    refused(found, Verdict.UNPROVEN, f"m1 on {name(1)}: {AHEAD}", "Do not start etcd on this data", "lost: true")
+    refused(found, Verdict.UNPROVEN, f"m1 on {name(1)}: {AHEAD}", "Do not start etcd on this data", "--lost")
     assert "systemctl start" not in advice(found)
     declared = diagnose(inventory(lost=[1]), hosts)
     assert (declared.verdict, declared.survivor, declared.others) == (Verdict.LOST, name(0), names(1, 2))
@@ -311,7 +311,7 @@ def test_damaged_member_is_not_started_when_the_others_are_a_quorum() -> None:
 def test_damaged_data_must_be_declared_lost_even_with_quorum(bad: HostFacts) -> None:
     hosts = survey(healthy(0), healthy(1), bad)
     found = diagnose(inventory(), hosts)
-    refused(found, Verdict.DEGRADED, bad.data.error if bad.data else "", "lost: true")
+    refused(found, Verdict.DEGRADED, bad.data.error if bad.data else "", "--lost")
     assert "systemctl start" not in advice(found)
     declared = diagnose(inventory(lost=[2]), hosts)
     assert (declared.verdict, declared.acts, declared.removals) == (Verdict.DEGRADED, True, (members(2)[0],))
@@ -423,9 +423,7 @@ def test_named_survivor_with_less_data_is_accepted_with_accept_loss() -> None:
     stale = leaderless(1, data(1, five, last=(2, 90), commit=90, consistent=90, revision=40))
     hosts = survey(leaderless(0, data(0, five)), stale, emptied(2), emptied(3), emptied(4))
     unaccepted = diagnose(inventory(5, survivor=1), hosts)
-    refused(
-        unaccepted, Verdict.UNPROVEN, f"lacks 10 revisions and 10 WAL entries that {name(0)} has", "accept_loss: true"
-    )
+    refused(unaccepted, Verdict.UNPROVEN, f"lacks 10 revisions and 10 WAL entries that {name(0)} has", "--accept-loss")
     found = diagnose(inventory(5, survivor=1, accept_loss=True), hosts)
     assert (found.verdict, found.survivor, found.acts) == (Verdict.LOST, name(1), True)
     assert "lacks 10 revisions" in found.loss

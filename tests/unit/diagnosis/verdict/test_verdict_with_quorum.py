@@ -66,7 +66,7 @@ def test_quorum_without_the_named_survivor_is_refused() -> None:
     found = diagnose(inventory(survivor=0), survey(stopped(0), healthy(1, members(1, 2)), healthy(2, members(1, 2))))
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert codes(found) == [("stale-member-not-stopped", name(0)), ("survivor-not-member", "")]
-    assert "survivor: auto" in advice(found)
+    assert "rerun with `--survivor " in advice(found)
 
 
 def test_single_member_cluster_is_healthy() -> None:
@@ -111,7 +111,7 @@ def test_stopped_member_with_its_data_is_started_not_removed(lost: tuple[int, ..
 def test_unreachable_host_must_be_declared_lost() -> None:
     found = diagnose(inventory(), survey(healthy(0), healthy(1), unreachable(2)))
     assert (found.verdict, found.may_continue, found.removals) == (Verdict.DEGRADED, False, ())
-    assert "lost: true" in advice(found)
+    assert "--lost" in advice(found)
     assert name(2) in advice(found)
 
 

@@ -166,8 +166,8 @@ def test_restartable_although_declared_lost() -> None:
 def test_unproven_while_hosts_are_unreachable() -> None:
     found = diagnose(inventory(), survey(leaderless(0), unreachable(1), unreachable(2)))
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert f"`lost: true` for {name(1)}" in advice(found)
-    assert f"`lost: true` for {name(2)}" in advice(found)
+    assert f"`--lost {name(1)}`" in advice(found)
+    assert f"`--lost {name(2)}`" in advice(found)
 
 
 def test_unproven_while_one_unreachable_host_could_complete_the_quorum() -> None:
@@ -183,7 +183,7 @@ def test_unproven_while_an_unreachable_host_may_have_the_newest_data(listed: tup
     hosts = survey(leaderless(0, data(0, listed)), emptied(1), emptied(2), emptied(3), unreachable(4))
     found = diagnose(inventory(5), hosts)
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert f"`lost: true` for {name(4)}" in advice(found)
+    assert f"`--lost {name(4)}`" in advice(found)
     declared = diagnose(inventory(5, lost=[4]), hosts)
     assert (declared.verdict, declared.survivor, declared.acts) == (Verdict.LOST, name(0), True)
 
@@ -300,7 +300,7 @@ def test_named_survivor_with_less_data_is_refused() -> None:
     found = diagnose(*five_with(with_data(0), with_data(1, last=(2, 90), commit=90, consistent=90), survivor=1))
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert f"{name(0)} has more data" in proof(found)
-    assert "survivor: auto" in advice(found)
+    assert "rerun with `--survivor " in advice(found)
 
 
 def test_named_survivor_without_data_is_refused() -> None:

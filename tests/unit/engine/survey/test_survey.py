@@ -146,7 +146,7 @@ def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
     assert isinstance(found, UnreachableHost)
     assert not found.alive
     assert f"{CONF}, which does not exist" in found.reason
-    with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or set `lost: true`"):
+    with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or name it with `--lost`"):
         Surveyor(remotes, "/backup").all()  # type: ignore[arg-type]
     data_there = {name(2): Reprovisioned("data=/var/lib/etcd/member\n")}
     with pytest.raises(UnexpectedOutputError, match="etcd data in /var/lib/etcd/member"):
