@@ -48,11 +48,11 @@ _FREE_KIB = 1024
 """The free space required before signing. openssl rewrites its database without noticing a full disk."""
 
 SIGNED = "/run/requorum-certificates"
-"""Where kubeadm's CA, which has no database, leaves what it has signed. A reboot clears it."""
+"""Where a CA without a database leaves what it has signed. A reboot clears it."""
 
 
 def signed_path(request: str) -> str:
-    """Return the path of the certificate that kubeadm's CA has signed for a request."""
+    """Return the path of the certificate that `SignWithKey` has signed for a request."""
     return f"{SIGNED}/{hashlib.sha256(request.encode()).hexdigest()[:32]}.crt"
 
 
@@ -175,14 +175,16 @@ cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {
 
 
 @dataclass(frozen=True)
-class SignWithKubeadmCa(Change):
+class SignWithKey(Change):
     """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change.
 
     `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate before release 3.4.
     """
 
-    directory: str
-    """The directory of ca.crt and ca.key."""
+    key: str
+    """The path of the CA's key."""
+    certificate: str
+    """The CA's certificate, in PEM."""
     common_name: str
     names: tuple[str, ...]
     """The SAN entries. A certificate without any is for a client only."""
@@ -200,18 +202,17 @@ class SignWithKubeadmCa(Change):
 
     def describe(self) -> str:
         subject = _describe_subject(self.common_name, self.names)
-        return f"openssl ca -keyfile {quote(f'{self.directory}/ca.key')} -days 365 -batch    ({subject})"
+        return f"openssl ca -keyfile {quote(self.key)} -days 365 -batch    ({subject})"
 
     def test(self) -> str:
         return f"[ -s {signed_path(self.request)} ]"
 
     def act(self) -> str:
-        pki = quote(self.directory)
         return f"""mkdir -p {SIGNED} && work=$(mktemp -d {SIGNED}/work.XXXXXX) || return 1
 (
   cd "$work" && : > index && printf %s {quote(self._config)} > config && printf %s {quote(self.request)} > request &&
-    echo "4$(openssl rand -hex 8 | cut -c 2-)" > serial &&
-    openssl ca -config config -cert {pki}/ca.crt -keyfile {pki}/ca.key -passin pass: -batch -notext -days 365 \
+    echo "4$(openssl rand -hex 8 | cut -c 2-)" > serial && printf %s {quote(self.certificate)} > issuer &&
+    openssl ca -config config -cert issuer -keyfile {quote(self.key)} -passin pass: -batch -notext -days 365 \
       -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" -in request -out certificate &&
     mv -fT certificate {signed_path(self.request)}
 ) > "$work/output" 2>&1
@@ -225,8 +226,8 @@ return $code"""
 class InstallCertificates(Change):
     """Verify all certificates, then install them with their keys and the CA's certificate.
 
-    Each file is replaced atomically, but not the set. After a kill, repeating the change installs the rest, and meanwhile the
-    fence keeps etcd from starting with only some of them.
+    Each file is replaced atomically, but not the set. After a kill, repeating the change installs the rest. Meanwhile a
+    joining host is fenced, and on any other host these certificates did not work before either.
     """
 
     files: tuple[tuple[str, str], ...]
@@ -236,10 +237,13 @@ class InstallCertificates(Change):
     owner: str
     aside: str
     """The directory in which replaced files are saved, under their full paths."""
+    keeps_access: bool = False
+    """A file that exists keeps its owner, mode and ACL, because other programs may read it too."""
 
     def describe(self) -> str:
         paths = ", ".join(quote(path) for _, path in self.files)
-        return f"cp {FOLDER}/… to {paths}    (0600, {self.owner}; replaced files are saved in {quote(self.aside)})"
+        access = "same owner and mode" if self.keeps_access else f"0600, {self.owner}"
+        return f"cp {FOLDER}/… to {paths}    ({access}; replaced files are saved in {quote(self.aside)})"
 
     def test(self) -> str:
         return f"[ -e {PLACED} ]"
@@ -248,6 +252,8 @@ class InstallCertificates(Change):
         verify = "\n".join(f"verify {kind} {quote(trusted)} || return 1" for kind, trusted in self.proofs)
         record = "\n".join(f"record {name} {quote(path)} || return 1" for name, path in self.files)
         put = "\n".join(f"put {name} {quote(path)} || return 1" for name, path in self.files)
+        keep = '\n  [ ! -f "$to" ] || cp --attributes-only --preserve=mode,ownership -T "$to" "$new" || return 1'
+        keep = keep if self.keeps_access else ""
         return f"""umask 077{VALID}
 verify() {{  # check that a certificate ($1) is signed by a CA in the file $2, and matches its key
   local output
@@ -266,7 +272,7 @@ put() {{
       sync {quote(self.aside)}"$to.part" && mv -fT {quote(self.aside)}"$to.part" {quote(self.aside)}"$to" || return 1
   fi
   {new_file('"$to"')}
-  cat {FOLDER}/$1 > "$new" && chown {quote(self.owner)}: "$new" && chmod 0600 "$new" || {{ rm -f "$new"; return 1; }}
+  cat {FOLDER}/$1 > "$new" && chown {quote(self.owner)}: "$new" && chmod 0600 "$new" || {{ rm -f "$new"; return 1; }}{keep}
   if {LABELLED}; then chcon --reference="$(dirname "$to")" "$new"; fi
   sync "$new" && mv -fT "$new" "$to" && sync "$(dirname "$to")" || {{ rm -f "$new"; return 1; }}
 }}

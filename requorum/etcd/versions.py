@@ -65,6 +65,8 @@ class Capabilities:
     """The top-level reads of a transaction can fail it even if no client waits for it. Older versions drop them."""
     counts_nested_puts: bool
     """The NOSPACE alarm also refuses a transaction whose only puts are in nested transactions."""
+    rereads_certificates: bool
+    """etcd reads its certificate for every connection, even one to an IP address."""
     ignores_snap_files: bool
     """etcd starts from the newest snapshot that the WAL records, whether or not its `*.snap` file exists."""
 
@@ -98,6 +100,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "checks_txn_put_options": (_Range((3, 4, 44), (3, 5)), _Range((3, 5, 30), (3, 6)), _Range((3, 6, 11))),
     "checks_replayed_reads": (_Range((3, 7)),),
     "counts_nested_puts": (_Range((3, 5, 33), (3, 6)), _Range((3, 6, 14), (3, 7)), _Range((3, 7, 1))),
+    "rereads_certificates": (_Range((3, 2, 19), (3, 3)), _Range((3, 3, 4))),
     "ignores_snap_files": (_Range((3, 7)),),
 }
 """For each field of `Capabilities`, the versions for which it is true."""

@@ -12,7 +12,8 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from requorum.facts import kubeadm_pki
+from requorum.facts import ca_keys, kubeadm_pki
+from requorum.facts.ca_keys import CaKey
 from requorum.facts.kubeadm_pki import KubeadmPki
 
 FOLDER = "/etc/etcd/ca"
@@ -29,6 +30,7 @@ _EXPECTED_PATHS = {
 
 COMMAND = rf"""#: the CA
 {kubeadm_pki.COMMAND}
+{ca_keys.COMMAND}
 [ -d {FOLDER} ] || exit 0
 echo folder
 [ ! -s {KEY} ] || echo "key $(openssl pkey -in {KEY} -pubout 2>/dev/null | base64 -w0)"
@@ -66,7 +68,10 @@ class Ca:
     locked: bool = False
     """ca.key exists, but openssl cannot read it unattended."""
     kubeadm: KubeadmPki | None = None
-    """kubeadm's CA, on a kubeadm node. The other fields do not describe it."""
+    """The client certificates of a kubeadm node."""
+    keys: tuple[CaKey, ...] = ()
+    """The keys of any CA on this host, in this directory or not."""
+    has_openssl: bool = True
 
     @property
     def has_key(self) -> bool:
@@ -133,7 +138,9 @@ def parse(output: str) -> Ca:
         name: [] for name in ("folder", "key", "certificate", "missing", "section", "setting")
     }
     of_kubeadm = [line for line in output.splitlines() if line.startswith(kubeadm_pki.PREFIX)]
-    for line in (line for line in output.splitlines() if line not in of_kubeadm):
+    of_keys = [line for line in output.splitlines() if line.startswith(ca_keys.PREFIX)]
+    keys, has_openssl = ca_keys.parse(of_keys)
+    for line in (line for line in output.splitlines() if line not in (*of_kubeadm, *of_keys)):
         name, _, rest = line.partition(" ")
         if name not in lines:
             raise ValueError(f"expected a line about the CA ({', '.join(lines)}), found {line[:200]!r}")
@@ -151,6 +158,8 @@ def parse(output: str) -> Ca:
         settings=tuple((name, value) for name, _, value in (one.partition(" ") for one in lines["setting"])),
         locked=bool(lines["key"]) and not public,
         kubeadm=kubeadm_pki.parse(of_kubeadm),
+        keys=keys,
+        has_openssl=has_openssl,
     )
 
 

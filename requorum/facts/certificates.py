@@ -133,6 +133,8 @@ class Certificates:
     files: tuple[CertificateFile, ...]
     has_client_certificate: bool = False
     """Requorum queries the member with the certificate in `etcd.auth` instead of one of these."""
+    renewed: tuple[str, ...] = ()
+    """The kinds that a repair is going to replace. They count as correct. The survey itself never sets this."""
 
     def file(self, setting: str) -> CertificateFile | None:
         """Return the file of a setting; None if the setting is not set."""
@@ -149,6 +151,7 @@ class Certificates:
         `but` lists the kinds (`server`, `peer`) that Requorum is about to issue. Their certificates and keys are not
         checked, and their CA files may be missing.
         """
+        but = {*but, *self.renewed}
         skipped = {setting for kind in but for setting in (PAIRS[kind].cert, PAIRS[kind].key)}
         skipped |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
         problems = [
@@ -276,7 +279,7 @@ def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_
     problems = []
     for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
         chain, bundle = mine.certificates_in(PAIRS["peer"].cert), theirs.certificates_in(PAIRS["peer"].ca)
-        if chain and bundle and not trusted_by(chain, bundle):
+        if chain and bundle and "peer" not in mine.renewed and not trusted_by(chain, bundle):
             summary = f"The peer certificate of {my_name} is not signed by a CA that {their_name} trusts."
             remedy = f"Install a peer certificate and CA bundle from the cluster's CA on {one_name}."
             problems.append(Problem("peer-certificate-untrusted", one_name, summary, remedy))

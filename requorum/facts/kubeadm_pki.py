@@ -1,4 +1,4 @@
-"""kubeadm's etcd CA, and the client certificates that it has signed for a node. No private key leaves its host."""
+"""The client certificates that kubeadm's etcd CA has signed for a node. No private key leaves its host."""
 
 from __future__ import annotations
 
@@ -23,9 +23,6 @@ COMMAND = (
 if implies_control_plane && [[ $etcd_peer_trusted_ca_file == /*/* ]]; then
   pki=${{etcd_peer_trusted_ca_file%/*}} clients=("${{etcd_peer_trusted_ca_file%/*}}/{HEALTHCHECK}")
   echo "{PREFIX}directory $pki"
-  type -P openssl > /dev/null || echo "{PREFIX}no-openssl"
-  [ ! -s "$pki/ca.key" ] || echo "{PREFIX}key $(openssl pkey -in "$pki/ca.key" -passin pass: -pubout 2>/dev/null | base64 -w0)"
-  [ ! -s "$pki/ca.crt" ] || echo "{PREFIX}certificate $(base64 -w0 < "$pki/ca.crt")"
   for manifest in {KUBEADM.directory} {KUBEADM.parked_directory}; do
     [ ! -f $manifest/kube-apiserver.yaml ] || clients[1]=${{pki%/*}}/{API_SERVER}
   done
@@ -42,12 +39,6 @@ class KubeadmPki:
     """The directory of etcd's certificates on a kubeadm node. kubeadm copies the CA's key to every control plane node."""
 
     directory: str
-    certificate: bytes = b""
-    """ca.crt, in PEM."""
-    public: bytes = b""
-    """The public part of ca.key, in PEM; empty if openssl cannot read it."""
-    has_key: bool = False
-    has_openssl: bool = True
     clients: tuple[tuple[str, bytes], ...] = ()
     """The kind and PEM of each client certificate that the node needs. The PEM is empty if it or its key is missing."""
 
@@ -61,7 +52,7 @@ def parse(lines: Sequence[str]) -> KubeadmPki | None:
     found = {name: rest for name, _, rest in (line.removeprefix(PREFIX).partition(" ") for line in lines)}
     if not found:
         return None
-    if "directory" not in found or found.keys() - {"directory", "no-openssl", "key", "certificate", *CLIENTS}:
+    if "directory" not in found or found.keys() - {"directory", *CLIENTS}:
         raise ValueError(f"expected lines about kubeadm's certificates, found {', '.join(found)[:200]}")
 
     def decoded(name: str) -> bytes:
@@ -69,9 +60,5 @@ def parse(lines: Sequence[str]) -> KubeadmPki | None:
 
     return KubeadmPki(
         directory=found["directory"],
-        certificate=decoded("certificate"),
-        public=decoded("key"),
-        has_key="key" in found,
-        has_openssl="no-openssl" not in found,
         clients=tuple((kind, decoded(kind)) for kind in CLIENTS if kind in found),
     )

@@ -1,4 +1,4 @@
-"""Issue certificates for a joining host: request them there, sign them on the CA's host, and install them."""
+"""Issue certificates for a host: request them there, sign them on the CA's host, and install them."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from requorum.changes.certificates import (
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
-    SignWithKubeadmCa,
+    SignWithKey,
 )
 from requorum.changes.files import WriteFile
 from requorum.diagnosis.preflight.certificates import CertificateOrder
+from requorum.diagnosis.preflight.renewal import kinds_sharing_files
 from requorum.facts.certificate_requests import FOLDER
 from requorum.facts.host import HostFacts
 
@@ -26,13 +27,10 @@ def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:
 
 def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> list[Change]:
     """Have the CA sign the joiner's requests. A request that is already signed is not signed again."""
-    if order.kubeadm_ca:
-        return [
-            SignWithKubeadmCa(authority.name, order.kubeadm_ca, *order.subject(kind), joiner.issuing.request(kind))
-            for kind in order.kinds
-        ]
     return [
-        SignRequest(authority.name, kind, order.common_name, order.names, joiner.issuing.request(kind))
+        SignWithKey(authority.name, *key, *order.subject(kind), joiner.issuing.request(kind))
+        if (key := order.ca_key(kind))
+        else SignRequest(authority.name, kind, *order.subject(kind), joiner.issuing.request(kind))
         for kind in order.kinds
     ]
 
@@ -50,15 +48,17 @@ def deliver(facts: HostFacts, order: CertificateOrder, signed: Mapping[str, str]
 
 
 def install(facts: HostFacts, order: CertificateOrder, recovery: str) -> list[Change]:
-    """Install the files at the paths in etcd's settings, readable by etcd's user only. Replaced files are saved."""
+    """Install the files at the paths in etcd's settings. Replaced files are saved."""
     ca_files = {path: _ca_name(number) for number, (path, _) in enumerate(order.trusted)}
     pairs, issuers = list[tuple[str, str]](), list[tuple[str, str]]()
     for kind, (cert, key, trusted) in zip(order.kinds, order.files, strict=True):
-        pairs += [(f"{kind}.crt", cert), (f"{kind}.key", key)]
+        # If the server has the peer's certificate or key file, it gets the peer's certificate, which has both usages.
+        source = "peer" if "peer" in order.kinds and "peer" in kinds_sharing_files(facts, kind) else kind
+        pairs += [one for one in ((f"{source}.crt", cert), (f"{source}.key", key)) if one not in pairs]
         issuers.append((kind, f"{FOLDER}/{ca_files[trusted]}" if trusted in ca_files else trusted))
     pairs += [(name, path) for path, name in ca_files.items()]
-    owner = facts.unit.user or "root"
-    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, replaced_directory(recovery, facts))]
+    owner, aside = facts.unit.user or "root", replaced_directory(recovery, facts)
+    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, aside, order.is_renewal)]
 
 
 def roll_back(facts: HostFacts) -> list[Change]:

@@ -1,4 +1,4 @@
-"""Decide which hosts need new certificates, which host can sign them, and what prevents that.
+"""Decide which hosts need new certificates, what is in them, and what prevents that.
 
 New certificates match those of the installer that created the CA (see `requorum.facts.ca`). The CN is the host's name and
 the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf. On a kubeadm node the CN is
@@ -8,16 +8,20 @@ the member's name, and the node's client certificates are issued too.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from datetime import timedelta
 from urllib.parse import urlsplit
 
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
+from requorum.diagnosis.preflight import renewal
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
+from requorum.diagnosis.preflight.renewal import LOOPBACK, begun_kinds, configured_kinds, paths_of
+from requorum.diagnosis.preflight.signers import Signer, explain_no_signer, find_signer, host_time
 from requorum.facts import ca
-from requorum.facts.ca import Ca, certificates_of, is_valid
+from requorum.facts.ca import certificates_of
 from requorum.facts.certificates import (
     PAIRS,
     CertificateFile,
@@ -28,18 +32,21 @@ from requorum.facts.certificates import (
     trusted_by,
 )
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.kubeadm_pki import API_SERVER, CLIENTS, KubeadmPki
+from requorum.facts.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 MAX_COMMON_NAME = 64
 """The longest CN, in characters (X.520, ub-common-name)."""
 
-_SAFE_NAME = re.compile(r"[A-Za-z0-9.:_-]+")
+_SAFE_NAME = re.compile(r"[A-Za-z0-9.:*_-]+")
 _FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 
-LOOPBACK = ("localhost", "127.0.0.1", "::1")
-"""kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""
+REPAIR = "certificates"
+"""The name of the repair that replaces expired or wrong certificates."""
+
+_MAX_SIGNER_SKEW_SECONDS = 60
+"""How far the signer's clock may be from that of a host that only has to accept the new certificate."""
 
 
 @dataclass(frozen=True)
@@ -60,12 +67,24 @@ class CertificateOrder:
     """The SAN entries, in openssl's syntax."""
     problems: tuple[Problem, ...] = ()
     """Why the certificates cannot be issued."""
-    kubeadm_ca: str = ""
-    """The directory of kubeadm's CA on the host that signs; empty for the CA in `ca.FOLDER`."""
+    ca_keys: tuple[tuple[str, str, str], ...] = ()
+    """The kind, the path of the CA's key and the CA's certificate, for each kind that the CA in `ca.FOLDER` does not sign."""
+    subjects: tuple[tuple[str, str, tuple[str, ...]], ...] = ()
+    """In a renewal: the kind, common name and SAN entries of each certificate, with what it keeps from the old one."""
+
+    @property
+    def is_renewal(self) -> bool:
+        """A repair replaces the certificates, perhaps while etcd is running."""
+        return bool(self.subjects)
 
     def subject(self, kind: str) -> tuple[str, tuple[str, ...]]:
         """Return the common name and the SAN entries of one certificate."""
-        return (CLIENTS[kind], ()) if kind in CLIENTS else (self.common_name, self.names)
+        new = (CLIENTS[kind], ()) if kind in CLIENTS else (self.common_name, self.names)
+        return next(((name, names) for one, name, names in self.subjects if one == kind), new)
+
+    def ca_key(self, kind: str) -> tuple[str, str] | None:
+        """Return the path of the key that signs a kind, and that CA's certificate; None for the CA in `ca.FOLDER`."""
+        return next(((key, pem) for one, key, pem in self.ca_keys if one == kind), None)
 
 
 def certificate_orders(
@@ -74,25 +93,26 @@ def certificate_orders(
     survivor: str,
     hosts: Iterable[str],
     called: Mapping[str, Collection[str]],
+    renewed: Collection[str] = (),
 ) -> list[CertificateOrder]:
     """Return an order for each of `hosts` that needs new certificates to join the survivor, or for a new address.
 
-    `called` gives the names by which clients connect to each host. A certificate must cover them all.
+    `called` gives the names by which clients connect to each host. A certificate must cover them all. The hosts in
+    `renewed` get their expired or wrong certificates replaced, whether or not they join.
     """
     survivor_facts = reached.get(survivor)
     if survivor_facts is None:
         return []
-    orders = (
-        _order(
-            reached,
-            survivor_facts,
-            reached[name],
-            called.get(name, ()),
-            reissue=inventory.host(name).certificates == "make",
-        )
-        for name in hosts
-        if name in reached
-    )
+    joining = list(hosts)
+
+    def order_for(host: HostFacts) -> CertificateOrder | None:
+        names, reissue = called.get(host.name, ()), inventory.host(host.name).certificates == "make"
+        usual = _order(reached, survivor_facts, host, names, reissue=reissue) if host.name in joining else None
+        if host.name in renewed and (kinds := renewal.kinds_to_replace(host, reached)):
+            return _renewal_order(reached, host, kinds.union(usual.kinds if usual else ()), names)
+        return usual
+
+    orders = (order_for(reached[name]) for name in dict.fromkeys((*joining, *renewed)) if name in reached)
     return [order for order in orders if order is not None]
 
 
@@ -123,48 +143,76 @@ def _order(
     if signer and host.name != survivor.name and host.certificates.file(PAIRS["server"].ca):
         # etcd itself needs no client certificate, so a node joins without them if no host can sign.
         needed |= {*clients_to_issue(host, survivor.certificates.certificates_in(PAIRS["server"].ca), reissue=reissue)}
-        needed |= _begun_kinds(host) & CLIENTS.keys()
+        needed |= begun_kinds(host) & CLIENTS.keys()
     kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
     if not kinds:
         return None
-    own_kinds, pki = [kind for kind in kinds if kind in PAIRS], reached[signer].ca.kubeadm if signer else None
-    bundles, problems = _ca_bundles(
-        host, survivor, _ca_of(reached[signer]) if signer else None, own_kinds, reissue=reissue
+    own_kinds = [kind for kind in kinds if kind in PAIRS]
+    bundles, problems = _ca_bundles(host, survivor, signer.certificate if signer else None, own_kinds, reissue=reissue)
+    order = _new_order(host, kinds, dict.fromkeys(kinds, signer) if signer else {}, client_names)
+    problems = [*([] if signer else [_no_signer_problem(host, kinds, faults)]), *problems]
+    return replace(order, trusted=tuple(bundles.items()), problems=(*problems, *_check_order(order, reached)))
+
+
+def _renewal_order(
+    reached: Mapping[str, HostFacts], host: HostFacts, needed: Collection[str], client_names: Collection[str]
+) -> CertificateOrder:
+    kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
+    signers, faults = renewal.find_signers(host, kinds, reached)
+    order, subjects = _new_order(host, kinds, signers, client_names), []
+    for kind in kinds:
+        common_name, kept = renewal.subject_to_keep(host, kind, reached)
+        # Local clients may use any address on which etcd listens.
+        listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
+        names = _san_entries(host, {*client_names, *kept, *(listened & set(LOOPBACK))}) if kind in PAIRS else ()
+        subjects.append((kind, common_name or order.subject(kind)[0], names))
+    order = replace(order, subjects=tuple(subjects))
+    problems = [] if signers else renewal.check_can_sign(host, reached) or [_no_signer_problem(host, kinds, faults)]
+    return replace(order, problems=(*problems, *_check_order(order, reached)))
+
+
+def _new_order(
+    host: HostFacts, kinds: tuple[str, ...], signers: Mapping[str, Signer], client_names: Collection[str]
+) -> CertificateOrder:
+    return CertificateOrder(
+        host=host.name,
+        kinds=kinds,
+        files=tuple(paths_of(host, kind) for kind in kinds),
+        trusted=(),
+        authority=next((one.host for one in signers.values()), ""),
+        common_name=_common_name(host),
+        names=_san_entries(host, {*client_names, *_names_to_keep(host)}),
+        ca_keys=tuple(
+            (kind, one.key, one.certificate.public_bytes(Encoding.PEM).decode())
+            for kind, one in signers.items()
+            if one.key
+        ),
     )
-    if host.ca.kubeadm and not host.ca.kubeadm.has_openssl:
-        summary = f"It needs new certificates ({', '.join(kinds)}), but has no openssl command to create their keys."
-        problems.append(Problem("openssl-missing", host.name, summary, "Install the openssl package, then rerun."))
-    names, common_name = _san_entries(host, {*client_names, *_names_to_keep(host)}), _common_name(host)
-    if not signer:
-        problems = [_no_signer_problem(host, kinds, faults), *problems]
-    elif (ahead := reached[signer].machine.clock - host.machine.clock) and abs(ahead) > MAX_CLOCK_SKEW_SECONDS:
-        summary = f"The clock of {signer}, which signs its certificates, differs from its own by {ahead:+.0f} s."
-        problems.append(Problem("ca-clock-skew", host.name, summary, "Synchronize the two clocks."))
-    if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
-        problems.append(
-            Problem(
+
+
+def _check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> Iterator[Problem]:
+    host = reached[order.host]
+    if not host.ca.has_openssl:
+        summary = (
+            f"It needs new certificates ({', '.join(order.kinds)}), but has no openssl command to create their keys."
+        )
+        yield Problem("openssl-missing", host.name, summary, "Install the openssl package, then rerun.")
+    # With a wrong clock, the signer would take its own certificates for expired, and issue some that no peer accepts.
+    for other in (reached.values() if order.is_renewal else [host]) if order.authority else ():
+        ahead = reached[order.authority].machine.clock - other.machine.clock
+        if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other is host else _MAX_SIGNER_SKEW_SECONDS):
+            summary = (
+                f"The clock of {order.authority}, which signs the certificates, differs from its own by {ahead:+.0f} s."
+            )
+            yield Problem("ca-clock-skew", other.name, summary, "Synchronize the two clocks.")
+    for common_name, names in dict.fromkeys(order.subject(kind) for kind in order.kinds if kind in PAIRS):
+        if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
+            yield Problem(
                 "certificate-name-invalid",
                 host.name,
                 f"No certificate can be issued for the name {common_name!r} with the SAN {', '.join(names) or '(empty)'}.",
                 f"Use a host name of at most {MAX_COMMON_NAME} letters, digits, dots, hyphens and underscores.",
             )
-        )
-    return CertificateOrder(
-        host=host.name,
-        kinds=kinds,
-        files=tuple(_paths(host, kind) for kind in kinds),
-        trusted=tuple(bundles.items()),
-        authority=signer,
-        common_name=common_name,
-        names=names,
-        problems=tuple(problems),
-        kubeadm_ca=pki.directory if pki else "",
-    )
-
-
-def host_time(facts: HostFacts) -> datetime:
-    """Return the time of the survey by the host's own clock."""
-    return datetime.fromtimestamp(facts.machine.clock, timezone.utc)
 
 
 def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> tuple[str, ...]:
@@ -174,26 +222,17 @@ def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> t
     lacks the CA's certificate gets them all too.
     """
     files, conf = host.certificates, host.conf
-    configured = _configured_kinds(host)
+    configured = configured_kinds(host)
     if reissue and (
         files.problems(conf, host_time(host)) or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
     ):
         return tuple(configured)
     if host.ca.kubeadm and not all(_file(host, PAIRS[kind].ca).there for kind in configured):
         return tuple(configured)
-    begun = _begun_kinds(host)
+    begun = begun_kinds(host)
     return tuple(
         k for k in configured if k in begun or not (_file(host, PAIRS[k].cert).there or _file(host, PAIRS[k].key).there)
     )
-
-
-def _configured_kinds(host: HostFacts) -> list[str]:
-    file = host.certificates.file
-    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
-
-
-def _begun_kinds(host: HostFacts) -> set[str]:
-    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
 
 
 def kinds_to_renew(moved: HostFacts) -> tuple[str, ...]:
@@ -204,7 +243,7 @@ def kinds_to_renew(moved: HostFacts) -> tuple[str, ...]:
         hosts = (urlsplit(url).hostname or "" for url in PAIRS[kind].urls_in(moved.conf))
         return bool(chain) and not all(matches_name(name, names_in(chain[0])) for name in hosts)
 
-    return tuple(kind for kind in _configured_kinds(moved) if kind in _begun_kinds(moved) or lacks_address(kind))
+    return tuple(kind for kind in configured_kinds(moved) if kind in begun_kinds(moved) or lacks_address(kind))
 
 
 def _names_to_keep(host: HostFacts) -> set[str]:
@@ -220,14 +259,6 @@ def _file(host: HostFacts, setting: str) -> CertificateFile:
     if file is None:
         raise ValueError(f"{host.name}: {host.conf.path} does not set {host.conf.spell(setting)}")
     return file
-
-
-def _paths(host: HostFacts, kind: str) -> tuple[str, str, str]:
-    if host.ca.kubeadm and kind in CLIENTS:
-        stem = host.ca.kubeadm.stem(kind)
-        return f"{stem}.crt", f"{stem}.key", _file(host, PAIRS["server"].ca).path
-    pair = PAIRS[kind]
-    return _file(host, pair.cert).path, _file(host, pair.key).path, _file(host, pair.ca).path
 
 
 def _common_name(host: HostFacts) -> str:
@@ -262,43 +293,19 @@ def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
     }
 
 
-def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[str, list[str]]:
-    """Return a host that can sign with the CA that the survivor trusts, or "" and the faults of each CA found."""
+def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[Signer | None, list[str]]:
+    """Return what can sign with the CA that the survivor trusts, or else the faults of each CA found."""
     trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
-    all_faults = []
-    for facts in reached.values():
-        pki = facts.ca.kubeadm
-        if not (pki or facts.ca).has_key:
-            continue
-        faults = signing_faults(pki, host_time(facts)) if pki else facts.ca.faults(host_time(facts))
-        if not trusted:
-            setting = survivor.conf.spell(PAIRS["peer"].ca)
-            faults += (f"The CA that {survivor.name} trusts is unknown, because its {setting} is unset or unreadable.",)
-        elif not faults and _ca_of(facts) not in trusted:
-            faults = (f"This CA is not the one that {survivor.name} trusts.",)
-        if not faults:
-            return facts.name, []
-        all_faults += [f"{facts.name}: {fault}" for fault in faults]
-    return "", all_faults
-
-
-def _ca_of(signer: HostFacts) -> x509.Certificate | None:
-    return signing_certificate(signer.ca.kubeadm) if signer.ca.kubeadm else signer.ca.own
-
-
-def _explain_no_signer(faults: list[str], directory: str = ca.FOLDER) -> tuple[str, str]:
-    """Return why no host can sign, and the remedy."""
-    if faults:
-        return "\n".join(["The CA cannot sign.", *faults]), "Repair the CA."
-    return (
-        f"No reachable host has the CA's key, {directory}/ca.key.",
-        f"Bring the CA's host back, or restore {directory} from a backup to a reachable host, with its owners and modes.",
-    )
+    signer, faults = find_signer(reached.values(), trusted, survivor.name)
+    if faults and not trusted:
+        setting = survivor.conf.spell(PAIRS["peer"].ca)
+        faults = [f"The CA that {survivor.name} trusts is unknown, because its {setting} is unset or unreadable."]
+    return signer, faults
 
 
 def _no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str]) -> Problem:
     host = facts.name
-    reason, remedy = _explain_no_signer(faults, facts.ca.kubeadm.directory if facts.ca.kubeadm else ca.FOLDER)
+    reason, remedy = explain_no_signer(faults, facts.ca.kubeadm.directory if facts.ca.kubeadm else ca.FOLDER)
     return Problem(
         "ca-unavailable",
         host,
@@ -339,7 +346,7 @@ def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survi
     signer, faults = _find_signer(reached, survivor_facts)
     if signer:
         return []
-    reason, remedy = _explain_no_signer(faults)
+    reason, remedy = explain_no_signer(faults)
     unreachable = [name for name in survey if name not in reached]
     if unreachable and not faults:
         reason += f" It may be on an unreachable host: {', '.join(unreachable)}."
@@ -348,26 +355,6 @@ def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survi
         "Do not scale up with the cluster's installer: it would silently create a new CA that no member trusts."
     )
     return [f"{reason}\n{consequence}\n{remedy}"]
-
-
-def signing_faults(pki: KubeadmPki, now: datetime) -> tuple[str, ...]:
-    """Return why a node that has the CA's key cannot sign, one sentence per fault."""
-    key, certificate = f"{pki.directory}/ca.key", f"{pki.directory}/ca.crt"
-    if not pki.has_openssl:
-        return ("The openssl command is not installed.",)
-    if not pki.public:
-        return (f"{key} has a passphrase or is damaged.",)
-    own = signing_certificate(pki)
-    if own is None:
-        return (f"{certificate} is missing, or is not the certificate of {key}.",)
-    if not is_valid(own, now):
-        return (f"The CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}.",)
-    return ()
-
-
-def signing_certificate(pki: KubeadmPki) -> x509.Certificate | None:
-    """Return the certificate that belongs to the CA's key; None if there is none."""
-    return Ca(certificate=pki.certificate, public=pki.public).own
 
 
 def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissue: bool) -> list[str]:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.preflight.certificates import host_time
+from requorum.diagnosis.preflight.signers import host_time
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.restore.records import RestoredCluster, find_restored_cluster, find_unfinished
 from requorum.diagnosis.verdict import rules

@@ -20,8 +20,8 @@ from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     certificate_orders,
     check_client_certificates,
-    host_time,
 )
+from requorum.diagnosis.preflight.signers import host_time
 from requorum.facts import ca, certificate_requests, certificates, preamble
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
@@ -162,8 +162,7 @@ def test_refusals(signer: Node, joiner: Node, tmp_path: Path) -> None:
         return f"{problem.code}: {problem.summary}"
 
     host = joiner.facts
-    assert host.ca.kubeadm is not None
-    without = replace(host, ca=replace(host.ca, kubeadm=replace(host.ca.kubeadm, has_openssl=False)))
+    without = replace(host, ca=replace(host.ca, has_openssl=False))
     assert refusal(without).startswith("openssl-missing")
     pki.make_ca(tmp_path / "other")
     shutil.copy(tmp_path / "other/ca.key", signer.path(f"{PKI}/etcd/ca.key"))

@@ -1,0 +1,204 @@
+"""Decide which of a host's certificates are expired or wrong, and what their replacements keep.
+
+A replacement is signed by a CA that the host already trusts. No CA bundle is changed, so a host of another cluster stays out.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+from requorum.diagnosis.preflight.signers import Signer, explain_no_signer, find_signer, host_time
+from requorum.etcd.versions import capabilities
+from requorum.facts import ca
+from requorum.facts.ca import certificates_of, public_pem
+from requorum.facts.certificates import PAIRS, RENEWAL, matches_name, missing_usages, names_in, trusted_by
+from requorum.facts.host import HostFacts
+from requorum.facts.kubeadm_pki import CLIENTS
+from requorum.problems import Problem
+
+LOOPBACK = ("localhost", "127.0.0.1", "::1")
+"""kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""
+
+_SAFE_COMMON_NAME = re.compile(r"[A-Za-z0-9*][A-Za-z0-9 .:@*_-]{0,63}")
+
+
+@dataclass(frozen=True)
+class Fault:
+    """A certificate that a new one would correct."""
+
+    kind: str
+    code: str
+    summary: str
+
+
+def configured_kinds(host: HostFacts) -> list[str]:
+    """Return those of `server` and `peer` that are in use, and whose certificate, key and CA bundle are all set."""
+    file = host.certificates.file
+    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
+
+
+def begun_kinds(host: HostFacts) -> set[str]:
+    """Return the kinds that an interrupted run has requested and not installed."""
+    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
+
+
+def paths_of(host: HostFacts, kind: str) -> tuple[str, str, str]:
+    """Return the paths of a certificate, its key and its CA bundle. One that is not set is empty."""
+
+    def path(setting: str) -> str:
+        file = host.certificates.file(setting)
+        return file.path if file else ""
+
+    if host.ca.kubeadm and kind in CLIENTS:
+        stem = host.ca.kubeadm.stem(kind)
+        return f"{stem}.crt", f"{stem}.key", path(PAIRS["server"].ca)
+    return path(PAIRS[kind].cert), path(PAIRS[kind].key), path(PAIRS[kind].ca)
+
+
+def kinds_sharing_files(host: HostFacts, kind: str) -> set[str]:
+    """Return this kind, and any other that has the same certificate or key file. They can only be replaced together."""
+    own = set(paths_of(host, kind)[:2])
+    return {kind, *(other for other in configured_kinds(host) if own & set(paths_of(host, other)[:2]))}
+
+
+def _chain(host: HostFacts, kind: str) -> list[x509.Certificate]:
+    if kind in PAIRS:
+        return host.certificates.certificates_in(PAIRS[kind].cert)
+    return certificates_of(dict(host.ca.kubeadm.clients).get(kind, b"")) if host.ca.kubeadm else []
+
+
+def _bundle(host: HostFacts, kind: str) -> list[x509.Certificate]:
+    return host.certificates.certificates_in(PAIRS["peer" if kind == "peer" else "server"].ca)
+
+
+def _issuers(host: HostFacts, kind: str) -> list[x509.Certificate]:
+    return trusted_by(_chain(host, kind), _bundle(host, kind))
+
+
+def _missing_names(host: HostFacts, kind: str, leaf: x509.Certificate) -> list[str]:
+    advertised = (urlsplit(url).hostname or "" for url in PAIRS[kind].urls_in(host.conf)) if kind in PAIRS else ()
+    return [name for name in advertised if not matches_name(name, names_in(leaf))]
+
+
+def find_faults(host: HostFacts, reached: Mapping[str, HostFacts]) -> list[Fault]:
+    """Return the first fault of each certificate that has one.
+
+    A wrong clock and wrong permissions are left out, as are the certificates that a join or a new address brings anyway.
+    """
+    moved = host.move.certificates if host.move else ()
+    kinds = [kind for kind in (*configured_kinds(host), *CLIENTS) if kind not in moved]
+    found = ((kind, next(_faults(host, kind, reached), None)) for kind in kinds)
+    return [Fault(kind, *fault) for kind, fault in found if fault]
+
+
+def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Iterator[tuple[str, str]]:
+    chain = _chain(host, kind)
+    if not _bundle(host, kind) or (kind in CLIENTS and not chain):
+        return
+    path, key_path, ca_path = paths_of(host, kind)
+    if kind in PAIRS:
+        cert, key = host.certificates.file(PAIRS[kind].cert), host.certificates.file(PAIRS[kind].key)
+        if cert is None or key is None or path in (key_path, ca_path) or (cert.there and not cert.readable):
+            return
+        if not (cert.there or key.there or host.has_data):
+            return
+        if not chain or not key.there or (key.readable and host.ca.has_openssl and not key.pem):
+            yield "certificate-unreadable", f"{key_path if chain else path} is missing or damaged."
+            return
+        if key.pem and key.pem.split() != public_pem(chain[0]).split():
+            yield "certificate-key-mismatch", f"{key_path} is not the key of {path}."
+    leaf = chain[0]
+    if not _issuers(host, kind):
+        # If every server certificate is from another CA, that is by design, and clients may trust only that CA.
+        if kind != "server" or not _issuers(host, "peer") or any(_issuers(one, kind) for one in reached.values()):
+            yield "certificate-untrusted", f"{path} is not signed by a CA in {ca_path}."
+    elif leaf.not_valid_after_utc < host_time(host):
+        yield "certificate-expired", f"{path} expired on {leaf.not_valid_after_utc:%Y-%m-%d}."
+    elif names := _missing_names(host, kind, leaf):
+        yield "certificate-name-missing", f"{path} is not valid for {', '.join(names)}."
+    elif kind in PAIRS and (usages := missing_usages(leaf, PAIRS[kind].usages)):
+        yield "certificate-usage", f"The extendedKeyUsage of {path} lacks {', '.join(usages)}."
+
+
+def kinds_to_replace(host: HostFacts, reached: Mapping[str, HostFacts]) -> set[str]:
+    """Return the kinds that are faulty, or whose replacement was interrupted."""
+    kinds = {fault.kind for fault in find_faults(host, reached)} | begun_kinds(host)
+    return {other for kind in kinds for other in kinds_sharing_files(host, kind)}
+
+
+def find_signers(
+    host: HostFacts, kinds: Collection[str], reached: Mapping[str, HostFacts]
+) -> tuple[dict[str, Signer], list[str]]:
+    """Return a signer for each kind, all on one host, or else the faults of the keys found.
+
+    The CA of the old certificate signs again, because clients may trust no other. Every member with data must trust it.
+    """
+
+    def acceptable(kind: str) -> list[x509.Certificate]:
+        bundles = [bundle for one in reached.values() if one.has_data and (bundle := _bundle(one, kind))]
+        own = _issuers(host, kind) or _bundle(host, kind)
+        return [one for one in own if all(public_pem(one) in map(public_pem, bundle) for bundle in bundles)]
+
+    cas, all_faults = {kind: acceptable(kind) for kind in sorted(kinds)}, list[str]()
+    for facts in reached.values():
+        found = {kind: find_signer([facts], trusted, "every member") for kind, trusted in cas.items()}
+        signers = {kind: signer for kind, (signer, _) in found.items() if signer}
+        if len(signers) == len(cas):
+            return signers, []
+        all_faults += [fault for _, faults in found.values() for fault in faults]
+    return {}, list(dict.fromkeys(all_faults))
+
+
+def check_can_sign(host: HostFacts, reached: Mapping[str, HostFacts]) -> list[Problem]:
+    """Return a problem if the host has certificates to replace, and no CA can sign them."""
+    kinds = sorted(kinds_to_replace(host, reached))
+    signers, faults = find_signers(host, kinds, reached)
+    if signers or not kinds:
+        return []
+    directory = ca.FOLDER if host.ca.there else posixpath.dirname(paths_of(host, kinds[0])[2])
+    reason, remedy = explain_no_signer(faults, directory)
+    summary = f"Its certificates ({', '.join(kinds)}) cannot be issued again. {reason}"
+    return [Problem("ca-unavailable", host.name, summary, f"{remedy} Then rerun.\nSee {RENEWAL}.")]
+
+
+def subject_to_keep(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> tuple[str, set[str]]:
+    """Return the common name, if any, and the SAN names that the new certificate takes from the old one.
+
+    The common name may be a user of etcd, and clients may use any of the names. But only what the cluster's CA has signed
+    is kept, and a certificate that was made for another host loses that host's names.
+    """
+    common_name, names = "", set[str]()
+    for one in sorted(kinds_sharing_files(host, kind)):  # The peer certificate's common name comes first.
+        if not _issuers(host, one):
+            continue
+        leaf, wrong = _chain(host, one)[0], set(host.move.old if host.move else ())
+        if _missing_names(host, one, leaf) and not names_in(leaf) & _own_names(host):
+            wrong |= set().union(*map(_own_names, reached.values())) - _own_names(host)
+        names |= names_in(leaf) - wrong
+        for attribute in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
+            if _SAFE_COMMON_NAME.fullmatch(old := str(attribute.value)) and old.lower() not in wrong:
+                common_name = common_name or old
+    return common_name, names
+
+
+def _own_names(host: HostFacts) -> set[str]:
+    advertised = (urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls))
+    return {name.lower() for name in (*advertised, host.name, host.machine.hostname, host.conf.name)} - set(LOOPBACK)
+
+
+def needs_restart(host: HostFacts) -> bool:
+    """Return whether a running etcd would not notice new certificates. Normally it reads them for each connection.
+
+    It keeps seeing the old file if that is mounted by itself, or if systemd has copied it as a credential.
+    """
+    launch, can = host.conf.launch, capabilities(host.machine.etcd_version)
+    pinned = (*host.unit.volumes, *host.conf.credentials, *(launch.volumes if launch else ()))
+    paths = {path for kind in configured_kinds(host) for path in paths_of(host, kind)[:2]}
+    return any(source in paths for source, _ in pinned) or (can.supported and not can.rereads_certificates)
