@@ -49,6 +49,8 @@ from requorum.diagnosis.preflight.hosts import (
     unknown_version_notes,
 )
 from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
+from requorum.diagnosis.preflight.start_failures import check_ownership
+from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.restore.preflight import check_restorable
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
@@ -82,6 +84,7 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
+from requorum.engine.restart import Starter
 from requorum.engine.roles import Role, Roles, role
 from requorum.engine.snapshots.restore import Restoration
 from requorum.engine.snapshots.trial import distribute_snapshot
@@ -119,6 +122,7 @@ from requorum.plugin.steps.step import (
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until, wait_until_writable
 from requorum.problems import Problem
 from requorum.procedures.registry import uncorrected
+from requorum.procedures.start import with_wrong_owner
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
@@ -155,6 +159,7 @@ __all__ = [
     "Restoration",
     "Role",
     "Roles",
+    "Starter",
     "V2Store",
     "Verdict",
     "action",
@@ -181,6 +186,7 @@ __all__ = [
     "check_none_returned",
     "check_not_declared_lost",
     "check_not_forced",
+    "check_ownership",
     "check_quorum_still_lost",
     "check_quota",
     "check_reaches_peer",
@@ -213,6 +219,7 @@ __all__ = [
     "inspect_newest_backup",
     "inventory_cleanup_notes",
     "is_restarted_later",
+    "is_stopped",
     "liveness_probe",
     "needs_lost_quorum",
     "nospace_note",
@@ -252,6 +259,7 @@ __all__ = [
     "wait_for",
     "wait_until",
     "wait_until_writable",
+    "with_wrong_owner",
 ]
 
 

@@ -9,6 +9,7 @@ from requorum.api import (
     Cluster,
     Host,
     Role,
+    Roles,
     action,
     check_copy_complete,
     copy_data,
@@ -20,10 +21,17 @@ from requorum.api import (
     record_backup,
     record_snapshot,
     require,
+    role,
     save_snapshot,
     step,
     wait_for,
 )
+
+
+@role
+def serving_survivor(roles: Roles) -> set[str]:
+    """Select the survivor if it was healthy in the survey, or serves once the stopped members have started."""
+    return set(roles.hosts(Role.SURVIVOR if roles.diagnosis.to_start else Role.HEALTHY_SURVIVOR))
 
 
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)
@@ -70,7 +78,7 @@ def test_back_up_old_data(host: Host, cluster: Cluster) -> None:
             record_backup(backup, None, f"revision {copied}")
 
 
-@step(31, "Remove the failed members", on=Role.HEALTHY_SURVIVOR, when=QUORUM, stage="3 remove members")
+@step(31, "Remove the failed members", on=serving_survivor, when=QUORUM, stage="3 remove members")
 def test_remove_failed(host: Host, cluster: Cluster) -> None:
     """With quorum, members are removed by ID. Without it, the forced start removes them."""
     removals = cluster.diagnosis.removals

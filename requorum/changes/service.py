@@ -311,7 +311,10 @@ def started(facts: HostFacts) -> HostFacts:
         fence_file=False,
     )
     return replace(
-        facts, unit=running, processes=(process,), api=_single_member_api(facts) if _starts_alone(facts) else facts.api
+        facts,
+        unit=running,
+        processes=(process,),
+        api=api_from_data(facts, alone=True) if _starts_alone(facts) else facts.api,
     )
 
 
@@ -323,14 +326,15 @@ def _starts_alone(facts: HostFacts) -> bool:
     )
 
 
-def _single_member_api(facts: HostFacts) -> Api:
-    """Return what the API reports when this is the only member."""
+def api_from_data(facts: HostFacts, *, alone: bool) -> Api:
+    """Return what the API reports once etcd serves: as the only member, or with the members that its data lists."""
     data = facts.data
     if data is None or data.log is None:
         return facts.api
     cluster, own = data.log.cluster_id, data.log.node_id
     listed = next((m.peer_urls for m in data.members if m.id == own and facts.move), ())  # it keeps its old address
     me = Member(own, facts.conf.name, listed or facts.conf.peer_urls, facts.conf.client_urls, False)
+    members = tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in data.members)
     revision = data.db.revision if data.db else 1
     status = Status(cluster, own, facts.machine.etcd_version, own, revision, data.log.term, data.log.commit, 0, False)
-    return Api(MemberList(cluster, (me,)), status, linear=True, error="")
+    return Api(MemberList(cluster, (me,) if alone else members), status, linear=True, error="")

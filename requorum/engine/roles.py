@@ -183,7 +183,7 @@ class Roles:
     def _by_role(self) -> dict[str, set[str]]:
         diagnosis, reached = self.diagnosis, self.reached
         survivor, affected = {diagnosis.survivor}, self._affected()
-        final = {diagnosis.survivor, *diagnosis.members, *diagnosis.joiners}
+        final = {diagnosis.survivor, *diagnosis.members, *diagnosis.to_start, *diagnosis.joiners}
         pods = {name for name, facts in reached.items() if facts.advisor.is_run_by_kubelet} & affected
         kubeadm = {name for name, facts in reached.items() if facts.advisor.restarts_on_edit}
         ordered = {order.host for order in self.orders}
@@ -252,7 +252,7 @@ class Roles:
 
     def _affected(self) -> set[str]:
         diagnosis = self.diagnosis
-        changed = {diagnosis.survivor, *diagnosis.others, *diagnosis.joiners}
+        changed = {diagnosis.survivor, *diagnosis.others, *diagnosis.to_start, *diagnosis.joiners}
         if diagnosis.verdict is Verdict.RESTORE:
             changed.update(diagnosis.members)
         changed.update(name for work in diagnosis.repairs for name in work.hosts)
@@ -269,7 +269,7 @@ class Roles:
         return {
             name
             for name, facts in self.reached.items()
-            if name in self.diagnosis.members
+            if name in (*self.diagnosis.members, *self.diagnosis.to_start)
             and (probe_needs_all_members(facts) or (facts.unit.probe_removed and facts.unit.runtime.runs_at_boot))
         }
 

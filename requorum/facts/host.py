@@ -105,6 +105,8 @@ class HostFacts:
     """Its database has a record in common with the snapshot to restore; None if they were not compared."""
     has_v2_data: bool = False
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
+    may_start: bool = False
+    """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
 
     @property
     def advisor(self) -> RuntimeAdvisor[HostFacts]:

@@ -192,7 +192,9 @@ echo "data_wal=${#segments[@]}"
 # A masked or missing unit does not report its user, so the expected owner is unknown.
 # requorum.tmp is left by an interrupted change and is not etcd's file.
 # The owner of a symlink does not matter, only that of its target.
-foreign() { find -H "$@" ! -name requorum.tmp ! -type l \( $whose ! -perm -u=rw \) -print -quit 2>/dev/null; }
+foreign() {
+  find -H "$@" ! -name requorum.tmp ! -type l \( $whose ! -perm -u=rw -o -type d ! -perm -u=x \) -print -quit 2>/dev/null
+}
 whose="! -user ${user:-root} -o"; [[ $shown == *$'\n'LoadState=loaded* ]] || whose=
 at=$(foreign "$data" -maxdepth 0)
 echo "data_foreign=${at:-$(foreign "$data/member" "$data/member/snap" "$wal")}"

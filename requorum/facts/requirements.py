@@ -108,6 +108,7 @@ print_access() {
   if of_image "$shown"; then
     for at in "${own[@]}"; do print_if_of_root own "$at"; done
     [ -z "${own[1]}" ] || print_if_of_root wal-parent "$(dirname "$wal")"
+    find -H "$data/member" "$wal" ! -name requorum.tmp -user 0 ! -perm /go=w -printf 'root_only=yes\n' -quit 2>/dev/null || true
   elif [ "${user:-root}" != root ]; then print_denied
   fi
 }
@@ -167,6 +168,8 @@ class Provisions:
     root_owned: tuple[RootOwned, ...] = ()
     is_data_usable: bool = False
     """etcd's user was able to read and write all of the member's data, regardless of its owner."""
+    has_root_only_data: bool = False
+    """Only root can write to some of the member's data. This is read only if etcd runs from an image."""
 
     def disk(self, place: str) -> Disk | None:
         """Return the file system of `data`, `backup` or `wal`; None if it was not read."""
@@ -191,6 +194,7 @@ def parse(output: str) -> Provisions:
             for group, mode, kind, use, path in of_root
         ),
         is_data_usable="data_usable" in values,
+        has_root_only_data="root_only" in values,
     )
 
 

@@ -11,6 +11,7 @@ from requorum.operations import (
     marker,
     membership,
     pod_log,
+    restart,
     restore,
 )
 
@@ -25,5 +26,6 @@ __all__ = [
     "marker",
     "membership",
     "pod_log",
+    "restart",
     "restore",
 ]

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
+from requorum.diagnosis.preflight.stopped import START, is_stopped
 from requorum.diagnosis.restore.records import as_record, record_for
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.lineage import dropped_by_force
@@ -42,6 +43,9 @@ def marker_for(
         written = False
     etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)
     if facts.move and facts.move.cannot_bind:  # an abort cannot start it on the address that the host has lost
+        etcd = "failed"
+    is_started = any(work.name == START and facts.name in work.hosts for work in template.repairs)
+    if is_started and unit.is_running and is_stopped(facts):  # an abort must not wait for an etcd that keeps exiting
         etcd = "failed"
     baseline = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256, _files(conf))
     return replace(template, found=baseline)

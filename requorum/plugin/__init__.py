@@ -7,11 +7,11 @@ LOST = frozenset({Verdict.LOST})
 """Quorum is lost, and a new cluster must be forced."""
 RESTORE = frozenset({Verdict.RESTORE})
 """A new cluster is restored from a snapshot."""
-ACTS = frozenset({Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED})
+ACTS = frozenset({Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.RESTARTABLE})
 """Every verdict under which the runbook changes something."""
-FROM_SURVIVOR = frozenset({Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED})
+FROM_SURVIVOR = frozenset({Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.RESTARTABLE})
 """The cluster is recovered from the data of a surviving member, with or without quorum."""
-QUORUM = frozenset({Verdict.UNFINISHED, Verdict.DEGRADED})
+QUORUM = frozenset({Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.RESTARTABLE})
 """No new cluster has to be forced, but work remains."""
 ANSWERS = frozenset({Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED})
 """The cluster has quorum, or will have once the survivor is started."""

@@ -12,8 +12,9 @@ from requorum.procedures.base import Procedure
 from requorum.procedures.recovery import RecoveryProcedure
 from requorum.procedures.repair import Repair
 from requorum.procedures.restore import RestoreProcedure
+from requorum.procedures.start import StartRepair
 
-REPAIRS: list[type[Repair]] = []
+REPAIRS: list[type[Repair]] = [StartRepair]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
 
 

@@ -112,17 +112,22 @@ class Repair(Procedure):
         """The repair applies, and no new cluster is started."""
         return self.applies() and not self.run.marker.forces and not self.run.marker.restore
 
+    @property
+    def may_begin(self) -> bool:
+        """The runbook has the repair's steps, and the run is neither an abort nor a restore."""
+        run = self.run
+        is_restore = run.options.get(RESTORE_OPTION) or any(marker.restore for marker in run.own_markers)
+        return self.is_available() and run.mode != "abort" and not is_restore
+
     def _recorded(self) -> list[RepairWork]:
         return [one for marker in self.run.own_markers for one in marker.repairs if one.name == self.name]
 
     def _pending(self) -> RepairWork | None:
-        """Return what earlier runs have begun and what is found now. An abort and a restore begin no repair."""
+        """Return what earlier runs have begun and what is found now."""
         if not self.is_available():
             return None
         run, recorded = self.run, self._recorded()
-        is_restore = run.options.get(RESTORE_OPTION) or any(marker.restore for marker in run.own_markers)
-        may_begin = run.mode != "abort" and not is_restore
-        hosts = set(self.find() if may_begin else ())
+        hosts = set(self.find() if self.may_begin else ())
         details = dict(self.details() if hosts else {})
         for one in recorded:
             hosts.update(one.hosts)

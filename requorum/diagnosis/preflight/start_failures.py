@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timezone
 from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.hazards.misplaced_data import describe_other_data, set_aside_command
+from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
 from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.versions import release_of, shown
 from requorum.facts.advisor import ManualStep
 from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
@@ -19,6 +20,8 @@ from requorum.facts.process import Process
 from requorum.problems import Problem
 
 GONE = "its data is gone"
+_ACCEPTS_NEWER = "next-cluster-version-compatible"
+"""The setting with which etcd 3.4 runs on the data of 3.5."""
 
 
 def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum: int) -> tuple[str, ...]:
@@ -34,24 +37,17 @@ def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum:
     """
     able = [f for f in intact if not f.ran_committed]  # the others rejoin as new members once there is a quorum
     intact = able if len(able) >= quorum else intact
-    down = sorted((f for f in intact if not f.unit.is_running), key=lambda f: (f.unit.fenced, f.unit.masked))
-    down.sort(key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
+    down = in_start_order(f for f in intact if not f.unit.is_running)
     running = [f for f in intact if f.unit.is_running]
     listed = [*down, *(running if len(running) >= quorum or not down else [])]
     lines = [line for f in listed for line in _host_start_advice(f, owners.get(f.name, ""))]
-    crashing = [f for f in intact if f.unit.active == "failed" or f.unit.sub == "auto-restart"]
-    rerun = "Then run the same command again. It reports whether the cluster is at full membership."
-    return (*lines, rerun, *map(_crash_loop_advice, crashing))
+    return (*lines, "Then run the same command again. It reports whether the cluster is at full membership.")
 
 
-def _crash_loop_advice(facts: HostFacts) -> str:
-    """Return what to do about damage that the survey missed, since it reads only part of each database."""
-    return (
-        f"If etcd on {facts.name} exits at every start, read its log. Errors about a page, a checksum or an index mean "
-        "that its data is damaged. Errors about permissions, memory or space do not. Move damaged data aside:\n"
-        f"  {set_aside_command(f'{facts.conf.data_dir}/member')}\n"
-        f"Then set `lost: true` for {facts.name} in the inventory. The next run uses the other members."
-    )
+def in_start_order(hosts: Iterable[HostFacts]) -> list[HostFacts]:
+    """Return the hosts with the most up-to-date WAL first and, among equals, the easiest to start."""
+    by_ease = sorted(hosts, key=lambda f: (f.unit.fenced, f.unit.masked))
+    return sorted(by_ease, key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
 
 
 def _host_start_advice(facts: HostFacts, owner: str) -> list[str]:
@@ -147,7 +143,26 @@ def start_obstacles(facts: HostFacts) -> list[Problem]:
 
     This applies even while etcd is running: it may have started before the problem arose, and it will be restarted.
     """
-    return [*check_not_masked(facts), *check_ownership(facts), *port_conflicts(facts), *_check_certificates(facts)]
+    return [
+        *check_not_masked(facts),
+        *check_ownership(facts),
+        *check_not_older_than_data(facts),
+        *port_conflicts(facts),
+        *_check_certificates(facts),
+    ]
+
+
+def check_not_older_than_data(facts: HostFacts) -> list[Problem]:
+    """Return a problem if a newer minor release has written the data, as after an upgrade that was rolled back."""
+    version, db = facts.machine.etcd_version, facts.data.db if facts.data else None
+    own, needed = release_of(version), release_of(db.cluster_version if db else "")
+    accepts_newer = facts.conf.get(_ACCEPTS_NEWER) or facts.has_flag(_ACCEPTS_NEWER)
+    if not own or own >= needed or facts.version_unconfirmed or accepts_newer:
+        return []
+    summary = f"etcd is {version}, but its data was written by etcd {shown(needed)}. An older release cannot use it."
+    wanted = f"etcd {shown(needed)}"
+    remedy = f"Replace {facts.image} with an image of {wanted}" if facts.image else f"Install {wanted} on this host"
+    return [Problem("etcd-older-than-data", facts.name, summary, f"{remedy}, then rerun. Leave the data as it is.")]
 
 
 def check_ownership(facts: HostFacts) -> list[Problem]:
@@ -185,6 +200,7 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
         )
     return [
         *problems,
+        *check_not_older_than_data(facts),
         *check_ownership(facts),
         *facts.advisor.config_problems(facts),
         *port_conflicts(facts),

@@ -31,7 +31,7 @@ from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.restore.records import without_empty_bootstraps
 from requorum.diagnosis.restore.rules import Decision, decide_restore
 from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict import evidence, rules
+from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.verdict.lineage import find_stale_members
 from requorum.diagnosis.verdict.members import (
@@ -145,10 +145,14 @@ class Diagnosis:
     """The repairs that the run makes or rolls back."""
     repairable: tuple[Problem, ...] = ()
     """The faults that those repairs correct, as a check reports them."""
+    to_start: tuple[str, ...] = ()
+    """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
 
     @property
     def acts(self) -> bool:
         """Whether there is something to do, and it may be done."""
+        if self.verdict is Verdict.RESTARTABLE:
+            return self.may_continue and bool(self.to_start)
         return self.may_continue and self.verdict in (
             Verdict.LOST,
             Verdict.RESTORE,
@@ -304,6 +308,11 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         f for f in intact if f.processes and (not f.forced or (f.data and len(f.data.members) > 1 and f.forced_by))
     ]
     settling = len(voting) >= outage.quorum
+    if (plan := restart.plan_restart(outage)) is not None:
+        found = replace(_roles_in_restart(outage.hosts, plan, proof), settling=settling, unstarted=outage.hostless)
+        problems = [*addresses.cannot_listen(addresses.without_moved(outage)), *plan.problems]
+        # Once the operator has removed an obstacle, etcd may start by itself.
+        return found.refused([*rules.emptied_voter_not_stopped(outage), *problems]) if problems else found
     problems = all_objections(rules.BEFORE_RESTART, addresses.without_moved(outage))
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
@@ -405,6 +414,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
     inventory, reached = quorum.hosts.inventory, quorum.hosts.reached
     healthy, joiners = {facts.name for facts in quorum.hosts.healthy}, quorum.joiners
     removals = tuple(one.member for one in quorum.to_remove)
+    to_start = restart.stopped_members(quorum)
     unstarted = tuple(one.member for one in quorum.having(MemberState.NEVER_STARTED))
     is_recovery = quorum.has_marker or any(f.forced_by for f in reached) or not all(m.is_learner for m in removals)
     loss = loss_with_quorum(
@@ -422,7 +432,8 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
         members=_in_order(inventory, healthy),
         others=_in_order(inventory, quorum.outsiders),
         joiners=_in_order(inventory, joiners),
-        missing=_in_order(inventory, set(inventory.host_names) - healthy - joiners),
+        missing=_in_order(inventory, set(inventory.host_names) - healthy - joiners - set(to_start)),
+        to_start=to_start,
         unknown_members=tuple(
             member_name(one.member) for one in quorum.failed if not one.host and one.member not in unstarted
         ),
@@ -446,6 +457,25 @@ def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof
         others=_in_order(inventory, others),
         joiners=_in_order(inventory, joiners),
         missing=_in_order(inventory, set(inventory.host_names) - joiners - {survivor}),
+        down=True,
+    )
+
+
+def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...]) -> Diagnosis:
+    """Return a diagnosis in which the members with data form their quorum again, and the others are then replaced."""
+    inventory, count = hosts.inventory, len(plan.members)
+    have = "1 member has its data" if count == 1 else f"{count} members have their data"
+    return Diagnosis(
+        verdict=Verdict.RESTARTABLE,
+        proof=(*proof, f"{have}, which is enough for a quorum. Do not force a new cluster."),
+        survivor=plan.survivor,
+        loss=restart.NO_LOSS,
+        members=_in_order(inventory, plan.members),
+        to_start=plan.to_start,
+        others=_in_order(inventory, plan.others),
+        joiners=_in_order(inventory, plan.joiners),
+        missing=_in_order(inventory, set(inventory.host_names) - plan.members - plan.joiners),
+        removals=plan.removals,
         down=True,
     )
 

@@ -12,6 +12,7 @@ from enum import Enum, auto
 
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
+from requorum.diagnosis.preflight.stopped import is_to_start
 from requorum.diagnosis.restore.records import find_restored_cluster
 from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
 from requorum.diagnosis.verdict.lineage import (
@@ -269,6 +270,7 @@ def classify_quorum(hosts: Hosts) -> Quorum:
     listed = {f.name: f.api.members for f in healthy if f.api.members is not None}[anchor.name]
     is_written = anchor.api.status is None or anchor.api.status.revision > 1
     has_marker = any(f.marker for f in hosts.reached)
+    is_repair = any(f.marker and f.marker.repairs and not f.marker.forces for f in hosts.reached)
 
     def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
         if is_unannounced(member) and not _is_host_for(member, host, facts) and not accepts_connections(member, survey):
@@ -280,7 +282,8 @@ def classify_quorum(hosts: Hosts) -> Quorum:
         if not member.client_urls:
             return MemberState.JOINING
         if can_follow(facts, member, listed, written=is_written):
-            in_recovery = has_marker or member.is_learner or facts.unit.fenced or facts.move is not None
+            is_unfinished = (has_marker or facts.unit.fenced) and not (is_repair and is_to_start(facts))
+            in_recovery = is_unfinished or member.is_learner or facts.move is not None
             return MemberState.JOINING if in_recovery else MemberState.INTACT
         if has_damaged_data(facts, inventory) and not member.is_learner:
             return MemberState.DAMAGED

@@ -25,10 +25,12 @@ from requorum.diagnosis.preflight.start_failures import (
     start_advice,
     start_command,
 )
+from requorum.diagnosis.preflight.stopped import check_startable, is_to_start
 from requorum.diagnosis.restore.records import find_superseded
 from requorum.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
+from requorum.diagnosis.verdict.restart import can_leave_unreachable
 from requorum.diagnosis.verdict.unreachable import (
     addresses_of_host,
     connection_problems,
@@ -196,9 +198,12 @@ def member_needs_operator(quorum: Quorum) -> list[Problem]:
     problems = []
     for one in quorum.having(MemberState.INTACT, MemberState.DAMAGED, MemberState.UNKNOWN):
         if one.facts is None:
-            problems.append(unreachable_member_problem(one.member, one.host, quorum.hosts.survey))
+            if not can_leave_unreachable(quorum):
+                problems.append(unreachable_member_problem(one.member, one.host, quorum.hosts.survey))
         elif one.state is MemberState.DAMAGED:
             problems.append(_damaged_data_problem(one.facts))
+        elif is_to_start(one.facts):
+            problems += check_startable(one.facts)
         else:
             summary = "Its member does not respond, but it has its data and need not be replaced."
             problems += [
@@ -487,7 +492,7 @@ BEFORE_RESTART: Sequence[Rule[Outage]] = (
     cannot_listen,
     members_can_be_started,
 )
-"""All are applied if enough voters have their data. The operator must follow the remedies in this order."""
+"""All are applied if enough voters have their data, but the run cannot start them. The remedies are in order."""
 
 BEFORE_FORCE: Sequence[Rule[Outage]] = (
     damaged_data,

@@ -226,7 +226,7 @@ def check_fetch_space(run: Run) -> list[Problem]:
     is_lost, earlier = diagnosis.verdict is Verdict.LOST, _earlier_archives(run)
     paths = BackupPaths(run.inventory.backup.directory, run.recovery, None)
     needed = RESERVE + database_bytes(reached[diagnosis.survivor]) * (1 if is_lost else 2)  # the snapshots
-    for host in run.hosts(Role.AFFECTED if is_lost else Role.NEW_MEMBERS):
+    for host in (*run.hosts(Role.AFFECTED if is_lost else Role.NEW_MEMBERS), *diagnosis.to_start):
         copies = [one for one in data_copies(reached[host], paths) if (host, str(one.place)) not in earlier]
         data = reached[host].data
         newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out

@@ -37,7 +37,9 @@ class LoginCheck:
     def run(self) -> tuple[bool, list[Problem]]:
         """Return whether v3 authentication was found enabled, and why Requorum cannot log in. Raises RemoteError."""
         found, auth = self.diagnosis, self.auth
-        hosts = [facts for name, facts in self.reached.items() if name in (*found.members, *found.joiners)]
+        hosts = [
+            facts for name, facts in self.reached.items() if name in (*found.members, *found.to_start, *found.joiners)
+        ]
         if auth and auth.cert:
             # Also if the diagnosis refuses: a running member looks unhealthy if its host lacks the certificate.
             users = [facts for facts in self.reached.values() if facts.processes or facts in hosts]

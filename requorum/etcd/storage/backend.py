@@ -71,6 +71,8 @@ class Db:
     """The size in bytes, including free pages. etcd compares this with its quota."""
     auth: AuthStore | None = None
     """The users and roles; None unless authentication is enabled."""
+    cluster_version: str = ""
+    """The version that all members had reached, such as 3.5.0. An older minor release refuses to start on this data."""
 
 
 def read_db() -> Generator[list[Range], list[bytes], Db]:
@@ -110,6 +112,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         alarms=tuple(_alarm(key) for key in items[b"alarm"]),
         size=reader.meta.pages * reader.meta.page_size,
         auth=auth,
+        cluster_version=items[b"cluster"].get(b"clusterVersion", b"")[:20].decode(errors="replace"),
     )
 
 

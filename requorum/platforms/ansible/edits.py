@@ -75,7 +75,7 @@ def _is_same_host(variables: Mapping[str, set[str]], name: str, ours: str, addre
 
 def remaining_hosts(inventory: Inventory, survey: Survey, found: Diagnosis) -> set[str]:
     """Return the hosts that are still members after the failed members have been removed."""
-    if found.verdict is Verdict.RESTORE:
+    if found.verdict in (Verdict.RESTORE, Verdict.RESTARTABLE):
         return set(found.members)
     facts = survey.get(found.survivor)
     if found.verdict is Verdict.LOST or not isinstance(facts, HostFacts) or facts.api.members is None:

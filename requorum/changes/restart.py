@@ -1,0 +1,85 @@
+"""Changes for a member that starts again with the data that it has."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass, field, replace
+
+from requorum.changes.base import Change, quote
+from requorum.changes.service import api_from_data, started
+from requorum.changes.start_log import WATCH_LOG
+from requorum.facts.host import HostFacts
+from requorum.facts.process import IS_RUNNING
+from requorum.facts.shell import PROBE
+
+EXITED = "requorum: etcd has exited"
+"""The line that ends the reason for which `AwaitMember` has failed, unless it only timed out."""
+_STABLE_SECONDS = 2
+_GONE_SECONDS = 8
+"""How long etcd may be without a process. systemd restarts a member that has waited too long for a quorum."""
+
+
+@dataclass(frozen=True)
+class GiveData(Change):
+    """Let etcd's user own, read and write everything in some directories. Symlinks inside them are not followed."""
+
+    paths: tuple[str, ...]
+    owner: str
+    """A name or a user ID."""
+
+    def describe(self) -> str:
+        paths = shlex.join(self.paths)
+        return f"chown -R {quote(self.owner)} {paths} && chmod -R u+rwX {paths}"
+
+    @property
+    def _find(self) -> str:
+        wrong = f"! -user {quote(self.owner)} -o ! -perm -u=rw -o -type d ! -perm -u=x"
+        return rf"find -H {shlex.join(self.paths)} ! -type l \( {wrong} \)"
+
+    def test(self) -> str:
+        return f'wrong=$({self._find} -print -quit) && [ -z "$wrong" ]'
+
+    def act(self) -> str:
+        # The trailing slash follows a directory that is itself a symlink. The journal keeps the list of old owners.
+        paths = shlex.join(f"{path}/" for path in self.paths)
+        return f"""{self._find} -printf 'was %u:%g %m %p\\n' || return 1
+chmod -R u+rwX {paths} && chown -R -- {quote(self.owner)} {paths} && sync {paths}"""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return replace(facts, machine=replace(facts.machine, wrong_owner=""))
+
+
+@dataclass(frozen=True)
+class AwaitMember(Change):
+    """Wait for an etcd that has been started. If it exits, fail early with the reason from its service log."""
+
+    serves: bool
+    """Wait for a linearizable read. Otherwise wait only until one process has stayed for a moment."""
+    patience: float = 60
+    since: int = field(default=0, compare=False, repr=False)
+    """The host's time before the start. Older lines of the log are not blamed."""
+
+    def describe(self) -> str:
+        return "wait until etcd serves a linearizable read" if self.serves else "wait until etcd keeps running"
+
+    def test(self) -> str:
+        read = f"etcd_lives && PATIENCE=2s ctl get --consistency=l {PROBE} > /dev/null 2>&1"
+        return f"{IS_RUNNING}\n{read if self.serves else f'etcd_lives {_STABLE_SECONDS}'}"
+
+    def act(self) -> str:
+        return f"""{WATCH_LOG}log_since={self.since} seen=$SECONDS end=$((SECONDS + {int(self.patience)}))
+until holds; do
+  ! etcd_lives {_STABLE_SECONDS} || seen=$SECONDS
+  if keeps_failing || [ $((SECONDS - seen)) -gt {_GONE_SECONDS} ]; then
+    show_failure; echo {quote(EXITED)} >&2; exit 1
+  fi
+  [ $SECONDS -lt $end ] || {{ show_failure; return 1; }}
+  sleep 0.2
+done"""
+
+    @property
+    def seconds(self) -> float:
+        return self.patience
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return replace(started(facts), api=api_from_data(facts, alone=False)) if self.serves else facts

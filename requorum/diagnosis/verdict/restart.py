@@ -1,0 +1,91 @@
+"""Decide which stopped members a run starts with the data that they have.
+
+Invariant: without quorum, members are started only if those that keep their data are a majority. One of them then has
+every committed write. The reached voters without data are fenced first, and the member with the newest WAL starts first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from requorum.diagnosis.addresses import without_moved
+from requorum.diagnosis.preflight.start_failures import in_start_order
+from requorum.diagnosis.preflight.stopped import check_startable, is_to_start, recorded_start
+from requorum.diagnosis.verdict.lineage import can_follow
+from requorum.diagnosis.verdict.members import ClassifiedMember, MemberState, Outage, Quorum, may_join
+from requorum.diagnosis.verdict.unreachable import (
+    Survey,
+    expected_host,
+    shows_signs_of_life,
+    unreachable_member_problem,
+)
+from requorum.facts.api import Member, MemberList
+from requorum.facts.host import HostFacts
+from requorum.problems import Problem
+
+NO_LOSS = "None. The members that keep their data are a majority, so they have every committed write."
+
+
+@dataclass(frozen=True)
+class Restart:
+    """How a cluster regains its quorum without a forced start. The fields are those of `Diagnosis`."""
+
+    survivor: str
+    members: set[str]
+    to_start: tuple[str, ...]
+    others: set[str]
+    joiners: set[str]
+    removals: tuple[Member, ...]
+    problems: list[Problem]
+
+
+def plan_restart(outage: Outage) -> Restart | None:
+    """Return how to restart the cluster; None if starting members would not help, or is left to the operator."""
+    hosts, inventory = outage.hosts, outage.hosts.inventory
+    if hosts.rejoined or outage.half_forced or any(map(_is_in_new_cluster, hosts.reached)):
+        return None
+    listed = MemberList(0, tuple(outage.newest.members))
+    intact = [(voter.member, voter.facts) for voter in outage.having(MemberState.INTACT) if voter.facts]
+    if any(expected_host(member, inventory) not in ("", facts.name) for member, facts in intact):
+        return None  # A host has another host's data.
+    kept = {member.id: facts for member, facts in intact if can_follow(facts, member, listed, written=True)}
+    keeping = {facts.name for facts in kept.values()}
+    members = keeping & without_moved(outage).intact
+    in_order = in_start_order(facts for facts in hosts.current if facts.name in members)
+    stopped = [facts for facts in in_order if is_to_start(facts)]
+    if not stopped or len(members) < outage.quorum or inventory.etcd.survivor not in (None, "", *members):
+        return None
+    unknown = outage.having(MemberState.UNKNOWN)
+    staying = {*kept, *(voter.member.id for voter in unknown)}
+    removals = tuple(member for member in listed.members if member.id not in staying)
+    others = {facts.name for facts in hosts.reached} - keeping
+    joiners = {name for name in others if may_join(inventory, name)} | (keeping - members)
+    problems = [problem for facts in stopped for problem in check_startable(facts)]
+    if removals or joiners or not _are_down(unknown, outage.survey):
+        problems += [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
+    survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == inventory.etcd.survivor))
+    return Restart(survivor.name, members, tuple(f.name for f in stopped), others, joiners, removals, problems)
+
+
+def stopped_members(quorum: Quorum) -> tuple[str, ...]:
+    """Return the hosts whose members are to be started next to a quorum."""
+    intact = (one.facts for one in quorum.having(MemberState.INTACT) if one.facts)
+    return tuple(facts.name for facts in in_start_order(filter(is_to_start, intact)))
+
+
+def can_leave_unreachable(quorum: Quorum) -> bool:
+    """Return whether the run only starts members, so that it needs no decision about those whose hosts are down."""
+    starts = stopped_members(quorum) or any(map(recorded_start, quorum.hosts.reached))
+    changes_list = quorum.to_remove or quorum.joiners
+    return bool(starts) and not changes_list and _are_down(quorum.having(MemberState.UNKNOWN), quorum.hosts.survey)
+
+
+def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:
+    return all(one.host and not shows_signs_of_life(one.host, one.member, survey) for one in unknown)
+
+
+def _is_in_new_cluster(facts: HostFacts) -> bool:
+    """Return whether a forced start or a restore is unfinished. Its steps assume that the old members stay stopped."""
+    marker = facts.marker
+    return facts.unit.forced or bool(facts.machine.saved_segment) or bool(marker and (marker.forces or marker.restore))

@@ -1,0 +1,75 @@
+"""Start stopped members one after another, and diagnose those that exit again."""
+
+from __future__ import annotations
+
+from requorum import operations
+from requorum.changes.executor import ChangeStoppedError, Executor
+from requorum.changes.restart import EXITED
+from requorum.diagnosis.preflight.stopped import exit_problem
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.problems import Problem
+
+
+class Starter:
+    """Starts the members in `Diagnosis.to_start`. Its methods raise as `Executor.apply` does."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster, found = cluster, cluster.diagnosis
+        protected = [found.survivor] if found.is_survivor_exposed else []  # This run has stopped it.
+        self.members = [cluster.member(name) for name in dict.fromkeys((*protected, *found.to_start))]
+        """The members to start, in order."""
+        self._started_at: dict[str, int] = {}
+
+    def start_in_order(self, executor: Executor) -> list[Problem]:
+        """Start each member once the previous one is running, and return those that have exited.
+
+        The others can still form a quorum. They are left stopped if a host is missing: it may have been emptied, and
+        would then vote for a member that is behind.
+        """
+        problems: list[Problem] = []
+        for etcd in self.members:
+            facts = etcd.read_facts("unit")
+            self._started_at[etcd.name] = int(etcd.clock.timestamp())
+            executor.apply(operations.etcd.clear_force_and_fence(facts))
+            executor.attempt(operations.etcd.start_without_quorum(facts))  # If this fails, the wait finds out why.
+            problems += self._wait(executor, etcd, serves=False)
+            if problems and self._cluster.diagnosis.missing:
+                break
+        return problems
+
+    def await_quorum(self, executor: Executor) -> list[Problem]:
+        """Wait until the started members and the survivor serve, and return any member that exits instead."""
+        found = self._cluster.diagnosis
+        for name in dict.fromkeys((*self._started_at, *(found.members if found.down else ()))):
+            try:
+                problems = self._wait(executor, self._cluster.member(name), serves=True)
+            except ChangeStoppedError:  # It may lack a quorum because another member has exited since its start.
+                problems = [one for etcd in self.members for one in self._wait(executor, etcd, serves=False)]
+                if not problems:
+                    raise
+            if problems:
+                return problems
+        return []
+
+    def _wait(self, executor: Executor, etcd: EtcdMember, *, serves: bool) -> list[Problem]:
+        since = self._started_at.get(etcd.name, int(etcd.surveyed.machine.clock))
+        try:
+            executor.apply(operations.restart.await_member(etcd.surveyed, since, serves=serves))
+        except ChangeStoppedError as stopped:
+            reason, has_exited, _ = stopped.found.removeprefix("exit 1: ").partition(f"\n{EXITED}")
+            if not has_exited or etcd.name not in self._started_at:
+                raise
+            facts = etcd.read_facts("mark", "conf")
+            executor.apply(operations.restart.record_exit(facts, reason))
+            return [exit_problem(facts, reason, is_data_at_fault=self._cluster.run.surveyor.crash(facts) is not None)]
+        return []
+
+    def check_member_list(self) -> list[Problem]:
+        """Return a problem if the new quorum has committed a membership change that the diagnosis did not count on."""
+        survivor, found = self._cluster.survivor, self._cluster.diagnosis
+        on_disk = [facts.data for facts in self._cluster.reached if facts.name in found.members and facts.data]
+        newest = max(on_disk, key=lambda data: data.last or (0, 0))
+        if {(m.id, m.is_learner) for m in newest.members} == {(m.id, m.is_learner) for m in survivor.members.members}:
+            return []
+        summary = "The cluster has quorum again, but its member list is not the one that was read from disk."
+        return [Problem("verdict-changed", "", summary, "Rerun to see the new plan and to confirm it.")]

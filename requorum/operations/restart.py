@@ -1,0 +1,38 @@
+"""Start a stopped member with the data that it has."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from requorum.changes import Change
+from requorum.changes.data_dir import GiveDirectory
+from requorum.changes.restart import AwaitMember, GiveData
+from requorum.diagnosis.preflight.capacity import seconds_to_load
+from requorum.diagnosis.preflight.requirements import new_owner_of
+from requorum.diagnosis.preflight.stopped import START, exit_key
+from requorum.facts.host import HostFacts
+from requorum.operations import etcd, marker
+
+
+def give_data(facts: HostFacts) -> list[Change]:
+    """Give etcd's user the member's files, and the directories that lead only to them."""
+    conf, owner = facts.conf, new_owner_of(facts)
+    paths = (f"{conf.data_dir}/member", conf.snap_dir, conf.wal_dir)  # Each of them may be a symlink.
+    directories = [*etcd.give_directories(facts, creates_wal=False), GiveDirectory(facts.name, conf.data_dir, owner)]
+    return [*dict.fromkeys(directories), GiveData(facts.name, paths, owner)]
+
+
+def await_member(facts: HostFacts, since: int, *, serves: bool) -> list[Change]:
+    """Wait until an etcd that was started after the host's time `since` keeps running or, with `serves`, has quorum."""
+    return [AwaitMember(facts.name, serves, AwaitMember.patience + seconds_to_load(facts), since)]
+
+
+def record_exit(facts: HostFacts, reason: str) -> list[Change]:
+    """Record in the host's marker why etcd has exited, so that no run repeats that start."""
+    if facts.marker is None:
+        return []
+    repairs = tuple(
+        replace(work, details=(*work.details, (exit_key(facts), reason))) if work.name == START else work
+        for work in facts.marker.repairs
+    )
+    return marker.write_marker(facts, replace(facts.marker, repairs=repairs))

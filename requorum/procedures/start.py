@@ -1,0 +1,100 @@
+"""The repair that starts stopped members, after it has corrected the owner and mode of their data."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+
+from requorum.diagnosis.preflight.requirements import check_user_access
+from requorum.diagnosis.preflight.start_failures import check_ownership
+from requorum.diagnosis.preflight.stopped import PERMISSIONS, START, has_wrong_owner, is_stopped
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import RepairWork
+from requorum.problems import Problem
+from requorum.procedures.base import Item
+from requorum.procedures.consequences import about
+from requorum.procedures.repair import Repair
+
+
+def with_wrong_owner(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+    """Return the hosts on which etcd is to continue with data that its user cannot open."""
+    keeping = {*found.members, *found.to_start, *found.joiners} - set(found.others)
+    return [
+        name
+        for name, facts in reached.items()
+        if name in keeping and facts.has_data and not facts.api.is_healthy and has_wrong_owner(facts)
+    ]
+
+
+class StartRepair(Repair):
+    """Only the diagnosis knows which members keep their data, so this repair takes its hosts from there."""
+
+    name = START
+    title = "Start stopped members"
+    steps_file = "test_stopped_members.py"
+    corrects = (PERMISSIONS,)
+
+    def find(self) -> Collection[str]:
+        """Return no host. `diagnose` adds them."""
+        return ()
+
+    def disregard(self, survey: Survey) -> Survey:
+        """Let the diagnosis know that a stopped member is no reason to refuse."""
+        if not self.may_begin:
+            return survey
+        return {name: replace(f, may_start=True) if isinstance(f, HostFacts) else f for name, f in survey.items()}
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Add the hosts of this run to those of earlier runs, except for members that are now to be replaced."""
+        work = self._pending() or RepairWork(self.name, ())
+        hosts = set(work.hosts)
+        if self.may_begin:
+            stopped = (name for name in found.to_start if is_stopped(self.run.reached[name]))
+            hosts = {*hosts, *stopped, *with_wrong_owner(found, self.run.reached)} - set(found.others)
+        work = replace(work, hosts=tuple(name for name in self.run.inventory.host_names if name in hosts))
+        return replace(found, repairs=(*found.repairs, work)) if work.hosts else found
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """Say what an abort leaves. Stopping a member again could cost the cluster its quorum."""
+        found = super().conclude(found)
+        if found.rollback is None or not self.applies():
+            return found
+        left = f"{', '.join(self.work.hosts)}: A corrected owner or mode stays, and a started etcd is not stopped."
+        return replace(found, rollback=replace(found.rollback, left=(*found.rollback.left, left)))
+
+    def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
+        """Yield the permissions that are not corrected, because the directory has other uses."""
+        for name in self.work.hosts:
+            yield from check_user_access(self.run.reached[name], creates_wal=False)
+
+    def findings(self) -> Iterator[Problem]:
+        """Yield the wrong owners and the stopped members."""
+        for name in self._wrong_owners:
+            denied = Problem(PERMISSIONS, name, "etcd's user cannot open its data.")
+            yield from check_ownership(self.run.reached[name]) or [denied]
+        for name in self._stopped:
+            yield Problem("member-stopped", name, "etcd is stopped. Its data is intact, so starting it is enough.")
+
+    def describe(self) -> str:
+        """Return what happens to the stopped members."""
+        order = ", in this order" if len(self._stopped) > 1 else ""
+        return f"etcd will be started with the data that is there{order}. If it exits again, the run stops."
+
+    def consequences(self) -> Iterator[Item]:
+        """Yield whose files are corrected, and the order of the starts."""
+        yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
+        yield from about(self._stopped, "Start", self.describe())
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        """Yield what is never undone."""
+        yield "", "An abort leaves corrected owners and started members as they are."
+
+    @property
+    def _stopped(self) -> list[str]:
+        return [name for name in self.run.current_diagnosis.to_start if name in self.work.hosts]
+
+    @property
+    def _wrong_owners(self) -> list[str]:
+        return with_wrong_owner(self.run.current_diagnosis, self.run.reached)

@@ -1,0 +1,149 @@
+"""Which stopped members a run starts, what it replaces afterwards, and when it refuses."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.diagnosis.preflight.start_failures import start_obstacles
+from requorum.diagnosis.preflight.stopped import START, exit_key
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.engine.run import Run
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import Marker, RepairWork
+from requorum.procedures.registry import uncorrected
+from requorum.procedures.start import StartRepair
+from tests.unit.builders import (
+    conf,
+    data,
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    node,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
+
+
+def run_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
+    run = Run("plan", inventory(len(hosts), lost=lost), Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
+    run.survey, repair = survey(*hosts), StartRepair(run)
+    run.adopt_recovery()
+    run.diagnosis = repair.diagnose(diagnose(run.inventory, repair.disregard(run.survey)))
+    return run
+
+
+def diagnosed(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Diagnosis:
+    return run_for(*hosts, lost=lost).current_diagnosis
+
+
+def codes(found: Diagnosis) -> list[str]:
+    return [problem.code for problem in found.problems]
+
+
+def with_machine(facts: HostFacts, **values: object) -> HostFacts:
+    return replace(facts, machine=replace(facts.machine, **values))  # type: ignore[arg-type]
+
+
+def start_marker(*details: tuple[str, str]) -> Marker:
+    return replace(recovery_marker(), forces=False, repairs=(RepairWork(START, names(1), details),))
+
+
+def test_newest_wal_starts_first_and_the_emptied_member_is_replaced() -> None:
+    found = diagnosed(stopped(0), stopped(1, data(1, last=(2, 105))), emptied(2))
+    assert (found.verdict, found.acts, found.to_start) == (Verdict.RESTARTABLE, True, names(1, 0))
+    assert found.others == found.joiners == names(2)
+    assert [member.id for member in found.removals] == [node(2)]
+
+
+def test_only_member_is_started() -> None:
+    found = diagnosed(stopped(0, data(0, members(0))))
+    assert (found.acts, found.to_start) == (True, names(0))
+
+
+@pytest.mark.parametrize("marker", [None, start_marker()], ids=["first run", "resumed"])
+def test_member_is_started_next_to_a_quorum(marker: Marker | None) -> None:
+    found = diagnosed(healthy(0, marker=marker), stopped(1, marker=marker), healthy(2))
+    assert (found.acts, found.to_start, found.joiners, found.removals, found.missing) == (True, names(1), (), (), ())
+
+
+def test_running_members_are_not_started() -> None:
+    assert diagnosed(leaderless(0), stopped(1), stopped(2)).to_start == names(1, 2)
+    assert codes(diagnosed(leaderless(0), leaderless(1), leaderless(2))) == ["members-stopped"]
+    assert codes(diagnosed(healthy(0), leaderless(1), healthy(2))) == ["member-stopped"]
+
+
+@pytest.mark.parametrize("lost", [(), (2,)])
+def test_unreachable_member_is_removed_only_if_declared_lost(lost: tuple[int, ...]) -> None:
+    resumed = [healthy(n, marker=start_marker()) for n in (0, 1)]
+    for hosts in ([stopped(0), stopped(1)], resumed):
+        found = diagnosed(*hosts, unreachable(2), lost=lost)
+        assert (found.acts, found.missing) == (True, names(2))
+        assert [member.id for member in found.removals] == [node(n) for n in lost]
+
+
+def test_no_member_is_replaced_while_another_is_in_doubt() -> None:
+    five = members(*range(5))
+    found = diagnosed(*(stopped(n, data(n, five)) for n in range(3)), emptied(3), unreachable(4))
+    assert not found.acts
+    assert [problem.host for problem in found.problems] == [name(3), name(4)]
+
+
+@pytest.mark.parametrize("peers", [(healthy(0), healthy(2)), (stopped(0), stopped(2))], ids=["quorum", "no quorum"])
+@pytest.mark.parametrize(
+    ("host", "code"),
+    [
+        (with_machine(stopped(1), ports=frozenset({2380})), "port-in-use"),
+        (with_machine(stopped(1), data_free=0), "data-no-space"),
+        (with_machine(stopped(1), etcd_version=""), "etcd-missing"),
+        (stopped(1, masked=True), "unit-masked"),
+    ],
+)
+def test_cause_outside_etcd_is_refused(peers: tuple[HostFacts, ...], host: HostFacts, code: str) -> None:
+    found = diagnosed(host, *peers)
+    assert (found.acts, codes(found)) == (False, [code])
+
+
+@pytest.mark.parametrize(("written_by", "is_refused"), [("3.5.0", True), ("3.4.0", False), ("3.3.0", False)])
+def test_binary_older_than_the_data_is_refused(written_by: str, is_refused: bool) -> None:
+    own = data(1)
+    assert own.db is not None
+    host = stopped(1, replace(own, db=replace(own.db, cluster_version=written_by)))
+    for problems in (diagnosed(stopped(0), host, stopped(2)).problems, start_obstacles(host)):
+        assert [problem.code for problem in problems] == ["etcd-older-than-data"] * is_refused
+        assert all("3.4.23" in one.summary and "Install etcd 3.5" in one.remedy for one in problems)
+
+
+def test_member_that_exited_starts_again_only_with_other_settings() -> None:
+    host = stopped(1, marker=start_marker((exit_key(stopped(1)), "invalid value")))
+    (problem,) = diagnosed(healthy(0), host, healthy(2)).problems
+    assert problem.code == "member-exits"
+    assert "invalid value" in problem.summary
+    assert "systemctl start" not in problem.remedy
+    assert diagnosed(healthy(0), replace(host, conf=conf(1, ETCD_SNAPSHOT_COUNT="9")), healthy(2)).acts
+
+
+def test_owner_is_corrected_for_a_forced_start() -> None:
+    survivor = with_machine(stopped(0), wrong_owner="/var/lib/etcd/member")
+    run = run_for(survivor, emptied(1), emptied(2))
+    assert run.current_diagnosis.verdict is Verdict.LOST
+    assert [problem.code for problem in start_obstacles(survivor)] == ["data-permissions"]
+    assert uncorrected(run, start_obstacles(survivor)) == []
+
+
+def test_nothing_is_started_during_a_forced_recovery() -> None:
+    assert codes(diagnosed(stopped(0, marker=recovery_marker()), stopped(1), stopped(2))) == ["members-stopped"]
+
+
+def test_runbook_without_the_steps_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(StartRepair, "steps_file", "test_absent.py")
+    found = diagnosed(stopped(0), stopped(1), stopped(2))
+    assert (codes(found), found.repairs) == (["members-stopped"], ())
