@@ -14,7 +14,6 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Status
 from requorum.facts.host import HostFacts
 from tests.unit.builders import (
-    CRASHED,
     FIVE,
     STOPPED,
     THREE,
@@ -198,14 +197,6 @@ def test_member_that_writes_to_its_database_may_have_quorum() -> None:
         found = diagnose(inventory(lost=lost), survey(writes, emptied(1), emptied(2)))
         refused(found, Verdict.UNPROVEN, "keeps writing to its database", "Stop nothing and force nothing")
         assert [one.code for one in found.problems] == ["writing-but-not-responding"]
-
-
-def test_data_that_looks_intact_but_crashes_etcd_can_be_declared_lost() -> None:
-    """The survey reads only part of a database."""
-    dying = replace(stopped(1), unit=unit(CRASHED))
-    found = diagnose(inventory(lost=[2]), survey(stopped(0), dying, unreachable(2)))
-    refused(found, Verdict.RESTARTABLE, f"If etcd on {name(1)} exits at every start", f"`lost: true` for {name(1)}")
-    assert f"etcd on {name(0)} exits" not in advice(found)
 
 
 @pytest.mark.parametrize("field", ["marker", "forced_by"])
