@@ -64,3 +64,19 @@ case $(systemctl show {quote(self.unit)} -p LoadState) in LoadState=loaded|LoadS
         return f"""systemctl daemon-reload || return 1
 reloaded=yes
 holds || {{ systemctl show {quote(self.unit)} -p LoadState -p LoadError >&2; return 1; }}"""
+
+
+@dataclass(frozen=True)
+class UnsetManagerVariable(Change):
+    """Remove a variable that systemd passes to every unit."""
+
+    variable: str
+
+    def describe(self) -> str:
+        return f"systemctl unset-environment {quote(self.variable)}"
+
+    def test(self) -> str:
+        return f'shown=$(systemctl show-environment) && ! grep -q {quote(f"^{self.variable}=")} <<< "$shown"'
+
+    def act(self) -> str:
+        return self.describe()

@@ -140,7 +140,7 @@ def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[s
     created = [path for path, checksum in baseline.files if not checksum] if baseline else []
     settings = () if is_single_file(conf) else sorted(conf.texts.keys() - created)
     required = tuple(path for path in settings if not _is_in_tree(path))
-    extra = {path for path in more if path.startswith("/")} - set(required)
+    extra = {path for path in (*more, *facts.unit.forces) if path.startswith("/")} - set(required)
     optional = tuple(sorted(path for path in {*conf.referenced_files, *extra} if not _is_in_tree(path)))
     tree = (facts.name, str(CONFIGURATION), str(paths.configuration))
     copy = CopyConfiguration(*tree, required=required, optional=optional) if required or optional else CopyTree(*tree)

@@ -200,7 +200,7 @@ def is_founder(data: DataDir) -> bool:
     """
     if data.error or data.log is None or data.db is None or data.db.revision > data.log.last_index:
         return False
-    return data.node_id in data.initial_members
+    return data.node_id in data.initial_members and not data.log.is_restored
 
 
 def find_empty_control_plane(reached: Sequence[HostFacts]) -> list[Problem]:

@@ -48,6 +48,8 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
         subject += " (added, no start recorded)"
     if voter.host in outage.hosts.bootstrapped and facts is not None:
         return f"{subject}: Its data is gone, and it has bootstrapped another cluster. etcd is {facts.unit.state}."
+    if facts is not None and facts.is_discarded:
+        return f"{subject}: Its data belongs to another history. etcd is {facts.unit.state}."
     if voter.host in outage.hosts.rejoined:
         return f"{subject}: Its own data is gone. It has only what it has received since it rejoined."
     if voter.state is MemberState.LOST:

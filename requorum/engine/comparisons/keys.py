@@ -127,9 +127,10 @@ class KeyComparison:
         with progress.task("Compare the keys", self.remote.name, len(pages), unit="pages") as task:
             for at in range(0, len(pages), _PAGES_PER_COMMAND):
                 batch = pages[at : at + _PAGES_PER_COMMAND]
-                found = self._run(script, [(page.start, page.end, page.length) for page in batch]).split()
+                bounds = [(page.start, page.end, page.length) for page in batch]
+                found = _run(self.remote, script, bounds, self.saved.page_bytes).split()
                 if len(found) != len(batch):
-                    raise self._unexpected(f"{len(found)} hashes for {len(batch)} pages")
+                    raise _unexpected(self.remote, f"{len(found)} hashes for {len(batch)} pages")
                 for page, digest in zip(batch, found, strict=True):
                     if digest != page.digest:
                         yield from self._differences_in(page, revision)
@@ -139,36 +140,11 @@ class KeyComparison:
         saved = {one.key: one for one in self.saved.store.between(page.start, page.end)}
         # etcdctl accepts an empty first key only with --from-key, so a limit ends the first page.
         end, limit = (page.end, 0) if page.start else (b"", len(saved) + 1)
-        output = self._run(f"next_page && get --rev={revision} --limit={limit}", [(page.start, end, 0)])
-        try:
-            listed = [
-                KeyValue(
-                    base64.b64decode(one["key"]),
-                    one["create_revision"],
-                    one["mod_revision"],
-                    one["version"],
-                    base64.b64decode(one.get("value", "")),
-                    one.get("lease", 0),
-                )
-                for one in json.loads(output).get("kvs", ())
-            ]
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise self._unexpected(f"{len(output)} characters of other output ({type(error).__name__})") from None
+        listed = _list_keys(self.remote, (page.start, end), revision, limit, self.saved.page_bytes)
         served = {one.key: one for one in listed if not page.end or one.key < page.end}
         for key in sorted(saved.keys() | served.keys()):
             if saved.get(key) != served.get(key):
                 yield key, saved.get(key), served.get(key)
-
-    def _run(self, script: str, pages: list[tuple[bytes, bytes, int]]) -> str:
-        stdin = b"".join(b"%s\0%s\0%d\0" % page for page in pages)
-        seconds = progress.seconds_for(5 * len(pages) * self.saved.page_bytes, base=330)
-        result = self.remote.run(_GET + script, stdin=stdin, seconds=seconds)
-        if result.exit != 0:
-            raise self._unexpected(result.stderr.strip() or f"exit code {result.exit}")
-        return result.stdout
-
-    def _unexpected(self, found: str) -> UnexpectedOutputError:
-        return unexpected_answer(self.remote, "the member's keys", found)
 
     def _describe(self, difference: Difference) -> str:
         """Describe a difference without showing a value."""
@@ -179,6 +155,53 @@ class KeyComparison:
         if saved.mod_revision != served.mod_revision:
             return f"{name}: revision {served.mod_revision} instead of {saved.mod_revision}"
         return f"{name}: another {'value' if saved.value != served.value else 'version or lease'}"
+
+
+def served_keys(remote: Remote, bounds: Iterable[bytes], revision: int) -> Iterator[KeyValue]:
+    """Yield every key of a member at a revision, in the pages that begin at `bounds`. Raises UnexpectedOutputError."""
+    size, limit = key_pages.LARGEST_PAGE, 1
+    while True:  # Only a limit can end the page of the keys that begin with NUL.
+        first = [one for one in _list_keys(remote, (b"", b""), revision, limit, size) if one.key < b"\x01"]
+        if len(first) < limit:
+            break
+        limit *= 8
+    yield from first
+    starts = {b"\x01", *(key.partition(b"\0")[0] for key in bounds)} - {b""}
+    for page in pairwise([*sorted(starts), b""]):
+        yield from _list_keys(remote, page, revision, 0, size)
+
+
+def _list_keys(
+    remote: Remote, bounds: tuple[bytes, bytes], revision: int, limit: int, page_bytes: int
+) -> list[KeyValue]:
+    output = _run(remote, f"next_page && get --rev={revision} --limit={limit}", [(*bounds, 0)], page_bytes)
+    try:
+        return [
+            KeyValue(
+                base64.b64decode(one["key"]),
+                one["create_revision"],
+                one["mod_revision"],
+                one["version"],
+                base64.b64decode(one.get("value", "")),
+                one.get("lease", 0),
+            )
+            for one in json.loads(output).get("kvs", ())
+        ]
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise _unexpected(remote, f"{len(output)} characters of other output ({type(error).__name__})") from None
+
+
+def _run(remote: Remote, script: str, pages: list[tuple[bytes, bytes, int]], page_bytes: int) -> str:
+    stdin = b"".join(b"%s\0%s\0%d\0" % page for page in pages)
+    seconds = progress.seconds_for(5 * len(pages) * page_bytes, base=330)
+    result = remote.run(_GET + script, stdin=stdin, seconds=seconds)
+    if result.exit != 0:
+        raise _unexpected(remote, result.stderr.strip() or f"exit code {result.exit}")
+    return result.stdout
+
+
+def _unexpected(remote: Remote, found: str) -> UnexpectedOutputError:
+    return unexpected_answer(remote, "the member's keys", found)
 
 
 def _as_etcdctl_prints(keys: Iterable[KeyValue]) -> bytes:

@@ -1,7 +1,7 @@
 """Read what tells a cluster that emptied hosts have bootstrapped from the original one. Changes nothing.
 
-The survey does not read the disks of healthy members. Here they are read if the responses leave a doubt, and if one of
-the WALs is still short enough to begin with a bootstrap.
+The survey does not read the disks of healthy members. Here they are read if the responses leave a doubt, and if the
+hosts have separate histories or one of the WALs is still short enough to begin with a bootstrap.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import combinations
 
+from requorum.diagnosis.hazards.histories import find_histories
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
 from requorum.engine.survey.member_data import SEGMENTS, fetched_store, read_data, read_settled
 from requorum.etcd.storage.backend import Db, DbMember, read_record
@@ -43,7 +44,12 @@ def read_histories(
     if healthy and _is_in_doubt(list(found.values())):
         with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
             has_founder = any(facts.data is not None and is_founder(facts.data) for facts in found.values())
-            if has_founder or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy)):
+            is_split = len(find_histories(list(found.values()))) > 1
+            if (
+                is_split
+                or has_founder
+                or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy))
+            ):
                 live = pool.map(
                     lambda f: _read_busy(remotes[f.name], f) if f.advisor.implies_control_plane else read(f), healthy
                 )

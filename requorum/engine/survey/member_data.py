@@ -16,6 +16,7 @@ from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction, predict
+from requorum.etcd.storage.key_digests import KeyDigests, read_digests
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_leases
 from requorum.etcd.storage.wal.log import Entries, Log
@@ -125,6 +126,19 @@ def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -
         return _predict(remote, facts, found, commit)
 
 
+def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDigests | None:
+    """Return `read_digests` for a member without quorum. Raises DataError and RemoteError."""
+    data = facts.data
+    if data is None or data.error or data.log is None:
+        raise DataError(f"on {facts.name}, {data.description if data else 'there is no data'}")
+    with (
+        _unapplied(remote, facts, data, data.log.last_index, may_vote=True) as found,
+        temp_directory() as directory,
+        fetch_database(remote, found.database, directory).open("rb") as file,
+    ):
+        return read_digests(FileImage(file), found.entries, facts.machine.etcd_version, revision)
+
+
 @dataclass(frozen=True)
 class _Unapplied:
     """The WAL entries that etcd will apply at its next start, and the database to which it will apply them."""
@@ -137,7 +151,10 @@ class _Unapplied:
 
 
 @contextmanager
-def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Iterator[_Unapplied]:
+def _unapplied(
+    remote: Remote, facts: HostFacts, data: DataDir, commit: int, *, may_vote: bool = False
+) -> Iterator[_Unapplied]:
+    """With `may_vote`, etcd may be running without a leader: its WAL then grows, but not by entries."""
     log = data.log
     if log is None or data.consistent_index is None:
         raise DataError(data.error or "expected a WAL and a database, found none")
@@ -153,7 +170,8 @@ def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> 
     while True:
         with wal_cache.segments(remote, facts.conf.wal_dir, newest) as (segments, scan):
             reread, entries = scan.read(segments, data.consistent_index)
-            if reread.end != log.end or reread.commit != log.commit:
+            has_grown = reread.end != log.end or reread.commit != log.commit
+            if (reread.last_term, reread.last_index) != data.last if may_vote else has_grown:
                 raise DataError("the WAL has changed since it was read: is etcd running?")
             is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
             if not is_short or len(segments) < newest:

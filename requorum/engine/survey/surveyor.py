@@ -231,6 +231,8 @@ class Surveyor:
         wanted = _expand(names, facts.clients) if names else [one for one in available if one not in STATIC_FACTS]
         if not wanted:
             return facts
+        if "unit" in wanted and facts.unit.forces:  # That fact depends on the settings, which may have lost the flag.
+            wanted.append("conf")
         available.update(PARTIAL_FACTS.items())
         batch = {one: available[one] for one in wanted}
         parse = partial(_parse_host, facts.name, platforms=self.platforms, source=source, known=facts)
