@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import PurePath
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.decisions import FLAGS, UNDECIDED, Decisions
 
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
@@ -83,10 +83,27 @@ def command(mode: str, *, restore: str | None = None, adding: Decisions = UNDECI
     line = _render(_program(typed()), mode, *json.loads(os.environ.get(_CLUSTER, "[]")))
     if snapshot and mode in _RESTORING_MODES:
         line += f" --restore {shlex.quote(snapshot)}"
-    given = Decisions.parse(json.loads(os.environ.get(_DECISIONS, "[]")))
+    given = _given()
     if mode == "abort" or snapshot != os.environ.get(_SNAPSHOT, ""):  # the other flags were meant for other work
         given = Decisions(lost=given.lost)
     return line if mode == "checks" else f"{line} {given | adding}".rstrip()
+
+
+def again(adding: Decisions) -> str:
+    """Return the operator's command line with more flags, ready to paste. They replace any that they contradict."""
+    kept, words = [], iter(_without_path(typed()))
+    takes_value = {f"--{flag}": bool(metavar) for flag, (metavar, _) in FLAGS.items()}
+    for word in words:
+        if takes_value.get(word):
+            next(words, None)
+        elif word.partition("=")[0] not in takes_value:
+            kept.append(word)
+    end = kept.index("--") if "--" in kept else len(kept)
+    return f"{shlex.join(kept[:end])} {_given() | adding} {shlex.join(kept[end:])}".rstrip()
+
+
+def _given() -> Decisions:
+    return Decisions.parse(json.loads(os.environ.get(_DECISIONS, "[]")))
 
 
 def command_like(argv: Sequence[str], mode: str, inventory: str) -> str:

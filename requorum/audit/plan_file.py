@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 
 from requorum.audit.decoding import FieldError, decode
 
@@ -64,6 +64,8 @@ class Basis:
     """The SHA-256 of each source file of the site steps."""
     snapshot: str = ""
     """The SHA-256 of the snapshot that a restore starts from. A restore has no `survivor`."""
+    decisions: list[str] = field(default_factory=list)
+    """The flags that the plan was made with, such as `--lost etcd-1`."""
 
 
 @dataclass(frozen=True)

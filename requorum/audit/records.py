@@ -96,6 +96,8 @@ class VerdictGiven:
     """When the last member lost its leader, by its service log and its own clock; empty if no log shows that."""
     past_no_return: bool | None = None
     """Whether the member list has changed since the recovery began; None if that is not known."""
+    decisions: tuple[str, ...] = ()
+    """The flags that applied, such as `--lost etcd-1`, whether they were typed or remembered."""
 
 
 @dataclass(frozen=True)

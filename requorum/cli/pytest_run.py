@@ -109,17 +109,18 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         # An abort accepts this unlisted, so that only the subcommand of a restore's command must be edited.
         text = "restore the cluster from this snapshot: a file, HOST:PATH or a backup directory"
         parser.add_argument("--restore", metavar="SNAPSHOT", help=argparse.SUPPRESS if name == "abort" else text)
-        _add_decisions(parser, is_abort=name == "abort")
+    _add_decisions(parser, listed={"check": (), "abort": ("lost",)}.get(name, tuple(FLAGS)))
     if name in ("recover", "abort"):
         parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
         parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
     parser.set_defaults(pytest_arguments=[], tests=_TESTS[name])
 
 
-def _add_decisions(parser: argparse.ArgumentParser, *, is_abort: bool) -> None:
+def _add_decisions(parser: argparse.ArgumentParser, listed: tuple[str, ...]) -> None:
+    """Add the flags. Every subcommand accepts all of them, so that advice to rerun with one always works."""
     group = parser.add_argument_group("decisions")
     for name, (metavar, text) in FLAGS.items():
-        shown = argparse.SUPPRESS if is_abort and name != "lost" else text
+        shown = text if name in listed else argparse.SUPPRESS
         if metavar:
             group.add_argument(f"--{name}", action="append", metavar=metavar, help=shown)
         else:

@@ -50,6 +50,8 @@ class RollbackPlan:
     """There is more to do on some host than removing its marker."""
     restarts: bool = False
     """Clients may be restarted after their configuration is restored."""
+    continuation: str = ""
+    """The command with the flags that resolve all problems; empty if there is none."""
 
     @property
     def acts(self) -> bool:
@@ -59,7 +61,8 @@ class RollbackPlan:
     @property
     def advice(self) -> tuple[str, ...]:
         """The remedies of the problems, without duplicates."""
-        return tuple(dict.fromkeys(problem.remedy for problem in self.problems if problem.remedy))
+        remedies = (*(problem.remedy for problem in self.problems), self.continuation)
+        return tuple(dict.fromkeys(filter(None, remedies)))
 
     @property
     def missing_marker_advice(self) -> str:

@@ -22,12 +22,14 @@ from requorum.audit.journal import Journal, utc_now
 from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, Mode
 from requorum.audit.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
+from requorum.decisions import QUOTA_OPTION, Decisions
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.preflight.certificates import CertificateOrder, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
+from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.lock import Lock, LockedError
@@ -41,6 +43,7 @@ from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, marker_test
 from requorum.inventory import Inventory
+from requorum.inventory.decisions import with_decisions
 from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote
@@ -107,8 +110,15 @@ class Run:
     """The survivor was found to have v3 authentication enabled."""
     options: Mapping[str, str] = field(default_factory=dict)
     """The values of the command-line options that procedures read, by name."""
+    given: Decisions = field(init=False)
+    """The flags on the command line. `inventory.decisions` also has those that a resumed run remembers."""
 
     def __post_init__(self) -> None:
+        self.given = self.inventory.decisions
+        self._open()
+
+    def _open(self) -> None:
+        """Create what each process has for itself."""
         self._step = StepLocal("")
         self._running: dict[str, str] = {}
         self.journal = Journal(self.folder / "journal.jsonl")
@@ -136,9 +146,15 @@ class Run:
 
     def __setstate__(self, state: dict[str, object]) -> None:
         self.__dict__.update(state)
-        self.__post_init__()
+        self._open()
         if self.mode == "plan":
             self.make_model()
+
+    def decide(self, decisions: Decisions) -> None:
+        """Put these flags in place of the present ones."""
+        self.inventory = with_decisions(self.inventory, decisions)
+        self.options = {**self.options, QUOTA_OPTION: str(decisions.quota or "")}
+        self.surveyor = replace(self.surveyor, lost=frozenset(h.name for h in self.inventory.etcd.hosts if h.lost))
 
     def make_model(self) -> None:
         """Make the executors simulate their changes, starting from the survey."""
@@ -245,7 +261,8 @@ class Run:
         """The marker for this recovery, with what the procedures have decided."""
         new = Marker(self.recovery, self.inventory.cluster, "", self.operator, self.name, plan=self.approved_plan)
         marker = make_marker(new, self.own_markers, self.current_diagnosis, self.reached)
-        return replace(marker, unseen=self._unreachable_since_force)
+        decided = record_decisions(self.inventory, self.survey, marker.survivor, self.own_markers)
+        return replace(marker, unseen=self._unreachable_since_force, decided=decided)
 
     @property
     def bump(self) -> Bump | None:

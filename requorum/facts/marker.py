@@ -171,6 +171,30 @@ class RepairWork:
 
 
 @dataclass(frozen=True, slots=True)
+class HostSeen:
+    """A host as it was when the operator decided. A number is 0 if it was not read. The field names are JSON keys."""
+
+    host: str
+    member: int = 0
+    """The ID of its member in the survivor's list."""
+    reached: bool = False
+    data_of: int = 0
+    """The ID of the member whose data it had."""
+    revision: int = 0
+    last_index: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Decided:
+    """The operator's flags, and the state that they apply to. The field names are JSON keys."""
+
+    flags: tuple[str, ...] = ()
+    hosts: tuple[HostSeen, ...] = ()
+    replaced: tuple[tuple[str, int], ...] = ()
+    """Each host that `--replace` has named in this recovery, with the ID of the member that was meant."""
+
+
+@dataclass(frozen=True, slots=True)
 class Marker:
     """The content of a marker. The field names are the JSON keys, which are a stored format."""
 
@@ -216,6 +240,7 @@ class Marker:
     lossless: bool = False
     """The forced start is known to lose no acknowledged write, so clients need neither a bump nor a restart."""
     repairs: tuple[RepairWork, ...] = ()
+    decided: Decided | None = None
 
     @property
     def any_bump(self) -> DatabaseBump | Restore | None:
@@ -239,7 +264,7 @@ class Marker:
             data["found"] = {key: value for key, value in found.items() if value != {}}
         if self.earlier is not None:
             data["earlier"] = self.earlier._as_dict()
-        for name in ("restore", "bump", "database_bump"):
+        for name in ("restore", "bump", "database_bump", "decided"):
             if values[name] is not None:
                 data[name] = asdict(values[name])
         if self.repairs:
@@ -295,6 +320,7 @@ def _from_dict(data: dict[str, Any]) -> Marker:
             "found": _baseline(found) if found else None,
             "earlier": _from_dict(earlier) if earlier else None,
             "repairs": tuple(map(_repair, known.get("repairs", ()))),
+            "decided": _decided(known["decided"]) if known.get("decided") else None,
             "forces": bool(known.get("forces", True)),
             "restore": _restore(known["restore"]) if known.get("restore") else None,
             "bump": _restore(known["bump"]) if known.get("bump") else None,
@@ -318,6 +344,14 @@ def _repair(data: dict[str, Any]) -> RepairWork:
         raise ValueError("a repair has no name or no hosts")
     details = tuple((key, str(value)) for key, value in data.get("details", {}).items())
     return RepairWork(str(data["name"]), tuple(map(str, data["hosts"])), details)
+
+
+def _decided(data: dict[str, Any]) -> Decided:
+    hosts = tuple(HostSeen(**_known_fields(HostSeen, one)) for one in data.get("hosts", ()))
+    if not all(isinstance(one.host, str) and min(one.revision, one.last_index) >= 0 for one in hosts):
+        raise ValueError("the recorded state of a host is invalid")
+    replaced = tuple((str(host), int(member)) for host, member in data.get("replaced", ()))
+    return Decided(tuple(map(str, data.get("flags", ()))), hosts, replaced)
 
 
 def _database_bump(data: dict[str, Any]) -> DatabaseBump:

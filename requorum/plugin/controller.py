@@ -15,7 +15,6 @@ from requorum import invocation
 from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import Mode, StepOutcome
 from requorum.audit.text import visible
-from requorum.decisions import QUOTA_OPTION
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
@@ -73,7 +72,7 @@ class Controller(StepRunner):
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
                 f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
-        run.options = {RESTORE_OPTION: options.snapshot_of(config), QUOTA_OPTION: str(inventory.decisions.quota or "")}
+        run.options = {RESTORE_OPTION: options.snapshot_of(config)}
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write

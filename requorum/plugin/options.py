@@ -203,7 +203,7 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        runbook_only = ("confirm", "break-lock", "plan-file", "restore", *FLAGS)
+        runbook_only = ("confirm", "break-lock", "plan-file", "restore", *(FLAGS if is_fleet(config) else ()))
         given = [*chosen, *(f"--{name}" for name in runbook_only if _is_given(config, name))]
         if given:
             raise usage_error(

@@ -5,18 +5,26 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 from requorum.audit.records import HostSurveyed, VerdictGiven
+from requorum.decisions import Decisions
 from requorum.diagnosis.client_hosts import add_client_hosts
+from requorum.diagnosis.remembered import recall_decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.wording import as_sentence, lines
 from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.run import Run
 from requorum.engine.snapshots.restore_survey import read_users
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
+from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
+from requorum.problems import Problem
 from requorum.procedures.base import Procedure
+from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import Procedures, repairable_faults, unknown_repairs
+from requorum.procedures.restore import RESTORE_OPTION
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -38,7 +46,7 @@ def examine(run: Run, breaking: str = "") -> None:
     for procedure in procedures:
         procedure.prepare()
     while True:
-        run.inspect_hosts()
+        notes = _survey(run)
         run.diagnosis = _diagnose(run, procedures)
         run.surveyed_at = time.monotonic()
         if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
@@ -55,10 +63,70 @@ def examine(run: Run, breaking: str = "") -> None:
     for procedure in procedures:
         run.diagnosis = procedure.conclude(run.diagnosis)
     run.diagnosis = _refuse_unknown_repairs(run)
+    run.diagnosis = _add_outlook(run, problems)
+    run.diagnosis = replace(run.diagnosis, proof=(*run.diagnosis.proof, *notes))
     if run.mode == "checks":
         run.diagnosis = replace(run.diagnosis, repairable=repairable_faults(run))
     if run.mode == "plan":
         run.make_model()
+
+
+def _survey(run: Run) -> tuple[str, ...]:
+    """Survey the hosts, apply the flags that their markers remember, and return notes on those.
+
+    Raises ReprovisionedError for a blank host that is not declared lost. Only the other hosts' markers can tell, so
+    such a host counts as unreachable until they have been read.
+    """
+    blank: dict[str, ReprovisionedError] = {}
+    run.decide(run.given)
+    while True:
+        try:
+            run.inspect_hosts()
+            break
+        except ReprovisionedError as error:
+            if error.host in blank:
+                raise
+            blank[error.host] = error
+            run.surveyor = replace(run.surveyor, lost=run.surveyor.lost | {error.host})
+    run.adopt_recovery()
+    restores, aborts = bool(run.options.get(RESTORE_OPTION)), run.mode == "abort"
+    recalled = recall_decisions(run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts)
+    run.decide(recalled.decisions)
+    if undeclared := [error for name, error in blank.items() if not run.inventory.host(name).lost]:
+        raise _with_outlook(run, undeclared)
+    return recalled.notes
+
+
+def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> ReprovisionedError:
+    """Return the first error, with the other blank hosts, the later problems and the command in its advice."""
+    problems = [
+        Problem("host-not-declared-lost", error.host, as_sentence(error.found), decisions=Decisions(lost=(error.host,)))
+        for error in errors
+    ]
+    first, outlook = errors[0], look_ahead(run, problems, partial(_find_problems, run))
+    advice = lines(first.advice, *map(str, (*problems[1:], *outlook.later)), outlook.advice(run.mode))
+    return ReprovisionedError(first.host, expected=first.expected, found=first.found, advice=advice)
+
+
+def _add_outlook(run: Run, login_problems: Sequence[Problem]) -> Diagnosis:
+    """Add to a refusal the problems that would follow its decisions, and the command that continues."""
+    found = run.current_diagnosis
+    outlook = look_ahead(run, (found.rollback or found).problems, lambda: (*login_problems, *_find_problems(run)))
+    if not (advice := outlook.advice(run.mode)):
+        return found
+    if plan := found.rollback:
+        return found if outlook.remaining else replace(found, rollback=replace(plan, continuation=advice))
+    found = found.refused(outlook.later)
+    return replace(found, advice=(*found.advice, advice))
+
+
+def _find_problems(run: Run) -> Sequence[Problem]:
+    """Diagnose the present survey again, and return why the run would refuse."""
+    procedures = Procedures(run).all
+    run.diagnosis = _diagnose(run, procedures)
+    for procedure in procedures:
+        run.diagnosis = procedure.conclude(run.diagnosis)
+    return (run.diagnosis.rollback or run.diagnosis).problems
 
 
 def _diagnose(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
@@ -128,6 +196,7 @@ def record_verdict(run: Run) -> None:
             hosts=run.inventory.host_names,
             recovery=run.recovery,
             codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
+            decisions=run.inventory.decisions.flags,
             never_written=found.never_written,
             leader_lost_at=leader_lost_at(run.reached.values()),
             past_no_return=any(one.is_irreversible for one in Procedures(run).repairs)

@@ -282,7 +282,7 @@ def test_inventory_selects_another_survivor_than_the_killed_run(
 
     fresh = inventory_with_survivor(lab5, tmp_path / "fresh.yaml", "etcd-0")
     if forced:
-        says = ["[survivor-not-member]", "`survivor: etcd-0.example.com`, but that host is not a member"]
+        says = ["[survivor-not-member]", "selects etcd-0.example.com, but that host is not a member"]
         says += ["If the running cluster is yours, rerun with `--survivor etcd-4.example.com`."]
         refused(lab5, "unproven", says, inventory=fresh)
         done, writes, verdict = run(lab5, inventory=stale), writes[:-LATER], "unfinished"

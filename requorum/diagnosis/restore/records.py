@@ -75,7 +75,7 @@ def as_record(marker: Marker) -> Marker:
 
     A revision bump that restores the survivor's database counts as a restore, because it makes a new cluster in the same way.
     """
-    marker = replace(marker, restore=marker.bump or marker.restore, bump=None)
+    marker = replace(marker, restore=marker.bump or marker.restore, bump=None, decided=None)
     return replace(marker, members=(), found=None, way_back="", unseen=(), forces=False, term=0, lossless=False)
 
 

@@ -67,6 +67,8 @@ def _items(run: Run) -> Iterator[Item]:
     steps = [step for step in defined if procedures.leading.selects(step.when) and (not step.on or run.hosts(step.on))]
     for procedure in procedures.active:
         yield from procedure.consequences()
+    if run.inventory.decisions and not procedures.leading.terms.is_rollback:
+        yield "Decided", " ".join(f"`{flag}`" for flag in run.inventory.decisions.flags)
     yield from run.planned_client_changes()
     yield from procedures.leading.exceptions()
     yield from (("Site step", f"{step.number} {step.title}") for step in steps)

@@ -39,6 +39,7 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
         finished_recoveries=[*_final_snapshots(run, survivor.name), *_restore_record(survivor)] if survivor else [],
         site_files=_site_files(sites),
         snapshot=procedure.snapshot_hash,
+        decisions=list(run.inventory.decisions.flags),
     )
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.plugin.output.terminal import display_name
@@ -38,6 +39,8 @@ def at_start(planned: Basis, now: Basis) -> list[str]:
         if finished := sorted(set(now.finished_recoveries) - set(planned.finished_recoveries)):
             host = now.survivor or next(name for name, roles in now.roles.items() if RESTORED in roles)
             lines.append(f"A recovery has finished since the plan was made: {host} has its {finished[-1]}.")
+    if lines:  # the flags may explain those differences; by themselves they are only another way to write the keys
+        lines += _diff("The flags", planned.decisions, now.decisions)
     return [*lines, *_site_files(planned, now)]
 
 
@@ -62,6 +65,9 @@ def on_resume(planned: Basis, now: Basis) -> list[str]:
         has_new_work = any(role == REJOINS or role.startswith(REPAIR_ROLE) for role in set(roles) - before)
         if is_taken_out or has_new_work or host not in planned.roles:
             lines += _changed(f"The role of {host}", _roles(planned, host), _roles(now, host))
+    quotas = [Decisions.parse(basis.decisions).quota for basis in (planned, now)]
+    if quotas[1] not in (0, quotas[0]):
+        lines += _diff("The flags", planned.decisions, now.decisions)
     if not was_to_force:
         kept = {line.partition(" ")[0] for line in planned.members} - set(planned.removals)
         lines += [f"Member {one} would be removed. The plan keeps it." for one in now.removals if one in kept]

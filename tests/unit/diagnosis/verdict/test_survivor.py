@@ -14,6 +14,7 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
+from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import FIVE, data, emptied, inventory, leaderless, members, name, node, survey, unreachable
 from tests.unit.diagnosis.messages import advice, proof
 
@@ -97,9 +98,11 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
 def test_unreadable_tail_need_not_cost_the_entries_below_it(named: int | None) -> None:
     declared, hosts = with_lagging_member(with_unreadable_tail(1))
     declared = replace(declared, etcd=replace(declared.etcd, survivor=named if named is None else name(named)))
-    auto = "" if named is None else " and `survivor: auto`"
+    select = "" if named is None else f", and rerun with `--survivor {name(1)}`"
     first = diagnose(declared, survey(*hosts)).advice[0]
-    assert first.startswith(f"To make {name(1)} the survivor, set `keep_tail: false`{auto} under `etcd:`")
+    assert first.startswith(
+        f"To make {name(1)} the survivor, set `keep_tail: false` under `etcd:` in the inventory{select}."
+    )
     edited = replace(declared, etcd=replace(declared.etcd, survivor=None, keep_tail=False))
     found = diagnose(edited, survey(*hosts))
     assert (found.verdict, found.survivor, found.acts) == (Verdict.LOST, name(1), True)
@@ -127,12 +130,13 @@ def test_advice_does_not_promise_no_loss_if_an_ineligible_member_has_more() -> N
     )
 
 
-def test_advice_to_accept_the_loss_also_removes_the_lost_declaration() -> None:
-    """The inventory rejects a survivor that is declared lost."""
-    declared, hosts = with_lagging_member(with_data(1, last=(2, 99), stale=True))
+def test_the_advised_flags_override_a_lost_declaration() -> None:
+    _, hosts = with_lagging_member(with_data(1, last=(2, 99), stale=True))
     lost = inventory(5, lost=[0, 2, 3, 4])
-    assert f"Also remove `lost: true` from {name(0)}" in advice(diagnose(lost, survey(*hosts)))
-    assert "remove `lost: true`" not in advice(diagnose(declared, survey(*hosts)))
+    [problem] = diagnose(lost, survey(*hosts)).problems
+    found = diagnose(with_decisions(lost, problem.decisions), survey(*hosts))
+    assert (found.acts, found.survivor) == (True, name(0))
+    assert "as `--accept-loss` allows" in found.loss
 
 
 def test_shortfall_mentions_an_older_term() -> None:

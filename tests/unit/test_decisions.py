@@ -1,0 +1,204 @@
+"""The operator's flags: how they are read, what a refusal asks for, and what a resumed run remembers.
+
+The survey is a fake. The diagnosis and the markers are real.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from requorum import invocation
+from requorum.audit.records import Mode, VerdictGiven
+from requorum.decisions import UNDECIDED, Decisions, parse_size
+from requorum.diagnosis.health import inventory_cleanup_notes
+from requorum.diagnosis.remembered import recall_decisions, record_decisions
+from requorum.engine.run import Run
+from requorum.engine.survey.authentication import LoginCheck
+from requorum.engine.survey.surveyor import ReprovisionedError
+from requorum.facts import marker
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import Marker, RepairWork, Restore, RestoredMember
+from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.procedures import inspection
+from requorum.remote import Remote
+from tests.unit.builders import (
+    data,
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    member,
+    members,
+    name,
+    names,
+    peer,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
+
+Host = HostFacts | UnreachableHost
+FIVE = members(*range(5))
+BEHIND = leaderless(0, data(0, FIVE, last=(2, 90), commit=90, consistent=90, revision=45))
+AHEAD = stopped(1, data(1, FIVE))
+ACCEPTED = Decisions(survivor=name(0), accept_loss=True)
+
+
+@dataclass
+class FakeCluster:
+    folder: Path
+    patch: pytest.MonkeyPatch
+
+    def examine(
+        self, *hosts: Host, flags: Decisions = UNDECIDED, mode: Mode = "plan", blank: tuple[str, ...] = ()
+    ) -> Run:
+        def inspect(run: Run) -> None:
+            if undeclared := [host for host in blank if host not in run.surveyor.lost]:
+                raise ReprovisionedError(undeclared[0], expected="etcd", found="no etcd", advice="Install it.")
+            run.survey = survey(*hosts)
+
+        self.patch.setattr(Run, "inspect_hosts", inspect)
+        invocation.remember_cluster("prod.yaml", (), flags)
+        run = Run(
+            mode, with_decisions(inventory(len(hosts)), flags), self.folder, "20261219T180000Z", "eve@desk", 1, ()
+        )
+        inspection.examine(run)
+        return run
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
+    monkeypatch.setattr(LoginCheck, "run", lambda check: (False, []))
+    monkeypatch.setattr(Remote, "_connected", lambda remote: pytest.fail("a made-up host was to be contacted"))
+    with invocation.remembering(["requorum", "plan", "-i", "prod.yaml"]):
+        yield FakeCluster(tmp_path, monkeypatch)
+
+
+def marked(facts: HostFacts, written: Marker) -> HostFacts:
+    return replace(facts, marker=marker.parse(written.text()))
+
+
+def codes(run: Run) -> list[str]:
+    return [problem.code for problem in run.current_diagnosis.problems]
+
+
+@pytest.mark.parametrize(
+    ("text", "size"),
+    [("8GiB", 2**33), ("8g", 2**33), ("1.5 GB", 15 * 10**8), ("4096", 4096), ("-1", 0), ("8XB", 0), ("9" * 99, 0)],
+)
+def test_sizes(text: str, size: int) -> None:
+    assert parse_size(text) == size
+    decisions = Decisions(names(1), name(0), accept_loss=True, replace=names(2), quota=size)
+    assert Decisions.parse(decisions.flags) == decisions
+
+
+@pytest.mark.parametrize(
+    ("typed", "says"),
+    [
+        *((Decisions(lost=(one,)), f"Did you mean {name(1)}?") for one in ("etcd-1", "ectd1", "10.0.0.11")),
+        (Decisions(replace=("web",)), "not in the inventory.\nThe etcd hosts are"),
+        (Decisions(lost=names(0), survivor=name(0).upper()), "--survivor and --lost both name"),
+        (Decisions(lost=names(0, 1), replace=names(2)), "no data would be kept"),
+    ],
+)
+def test_flags_that_do_not_fit_are_refused(typed: Decisions, says: str) -> None:
+    with pytest.raises(DecisionError) as raised:
+        resolve_decisions(inventory(), typed)
+    assert says in str(raised.value)
+
+
+def test_a_flag_leaves_nothing_to_remove_from_the_inventory() -> None:
+    assert inventory_cleanup_notes(with_decisions(inventory(), ACCEPTED | Decisions(lost=names(1))), names(0, 1)) == []
+
+
+def test_the_command_keeps_other_options_and_replaces_contradicted_flags() -> None:
+    with invocation.remembering(["requorum", "recover", "--survivor", "a", "--lost=c", "--reason", "a b", "--", "-x"]):
+        invocation.remember_cluster("prod.yaml", (), Decisions(lost=("c",), survivor="a"))
+        line = invocation.again(Decisions(survivor="b"))
+    assert line == "requorum recover --reason 'a b' --lost c --survivor b -- -x"
+
+
+def test_one_refusal_has_every_decision_and_its_command_continues(cluster: FakeCluster) -> None:
+    hosts = (BEHIND, stopped(1, data(1, FIVE, stale=True)), *map(unreachable, (2, 3, 4)))
+    run, needed = cluster.examine(*hosts), ACCEPTED | Decisions(lost=names(2, 3, 4))
+    assert codes(run) == [*["host-not-declared-lost"] * 3, "survivor-behind"]
+    assert run.current_diagnosis.advice[-1].endswith(f"decisions, run:\n  requorum plan -i prod.yaml {needed}")
+    assert (run.acts, run.inventory.etcd) == (False, inventory(5).etcd)
+    assert cluster.examine(*hosts, flags=needed).acts
+
+
+def test_a_blocker_is_named_before_the_command(cluster: FakeCluster) -> None:
+    last = cluster.examine(leaderless(0), unreachable(1), unreachable(2, alive=True)).current_diagnosis.advice[-1]
+    assert last.endswith(f"resolve host-login-failed first. Then run:\n  requorum plan -i prod.yaml --lost {name(1)}")
+
+
+def test_a_reinstalled_host_is_asked_for_with_the_others_and_remembered(cluster: FakeCluster) -> None:
+    away, lost = (unreachable(1), unreachable(2)), Decisions(lost=names(1, 2))
+    with pytest.raises(ReprovisionedError) as raised:
+        cluster.examine(leaderless(0), *away, blank=names(1))
+    assert raised.value.advice.endswith(str(lost))
+    first = cluster.examine(leaderless(0), *away, blank=names(1), flags=lost)
+    resumed = cluster.examine(marked(leaderless(0), first.marker), *away, blank=names(1))
+    assert (resumed.acts, resumed.marker) == (True, first.marker)
+    inspection.record_verdict(resumed)
+    assert [e.record.decisions for e in resumed.journal.entries() if isinstance(e.record, VerdictGiven)] == [lost.flags]
+
+
+def test_a_host_that_came_back_is_not_lost_a_second_time(cluster: FakeCluster) -> None:
+    first = cluster.examine(leaderless(0), unreachable(1), unreachable(2), flags=Decisions(lost=names(1, 2)))
+    second = cluster.examine(marked(leaderless(0), first.marker), emptied(1), unreachable(2))
+    third = cluster.examine(marked(leaderless(0), second.marker), unreachable(1), unreachable(2))
+    assert (second.acts, third.acts, third.inventory.decisions.lost) == (True, False, names(2))
+
+
+def test_a_remembered_acceptance_covers_no_new_loss(cluster: FakeCluster) -> None:
+    rest = tuple(map(emptied, (2, 3, 4)))
+    survivor = marked(BEHIND, cluster.examine(BEHIND, AHEAD, *rest, flags=ACCEPTED).marker)
+    resumed = cluster.examine(survivor, AHEAD, *rest)
+    assert (resumed.acts, resumed.current_diagnosis.survivor) == (True, name(0))
+    grown = stopped(1, data(1, FIVE, last=(2, 101)))
+    assert codes(cluster.examine(survivor, grown, *rest)) == ["survivor-behind"]
+    assert codes(cluster.examine(survivor, emptied(1), stopped(2, data(2, FIVE)), *rest[1:])) == ["survivor-behind"]
+    assert cluster.examine(survivor, grown, *rest, flags=Decisions(accept_loss=True)).acts
+    assert not cluster.examine(survivor, AHEAD, *rest, flags=Decisions(survivor=name(1))).inventory.etcd.accept_loss
+
+
+def recorded(flags: Decisions, *hosts: Host) -> Marker:
+    decided = record_decisions(with_decisions(inventory(), flags), survey(*hosts), name(0), ())
+    return replace(recovery_marker(), decided=decided)
+
+
+@pytest.mark.parametrize(
+    ("was_restore", "last", "applies"), [(True, 100, True), (True, 101, False), (False, 100, False)]
+)
+def test_a_restore_remembers_only_its_own_loss(was_restore: bool, last: int, applies: bool) -> None:
+    restore = Restore("0" * 64, "snapshot.db", (RestoredMember(name(0), "m0", (peer(0),)),), "token")
+    written = recorded(Decisions(accept_loss=True), stopped(0), emptied(1), emptied(2))
+    written = replace(written, restore=restore if was_restore else None)
+    hosts = survey(marked(stopped(0, data(0, last=(2, last))), written), emptied(1), emptied(2))
+    assert recall_decisions(inventory(), hosts, [written], restores=True).decisions.accept_loss == applies
+
+
+@pytest.mark.parametrize("typed", [UNDECIDED, Decisions(replace=names(2))], ids=["remembered", "typed again"])
+def test_a_member_is_replaced_once(typed: Decisions) -> None:
+    written, given = recorded(Decisions(replace=names(2)), *map(healthy, range(3))), with_decisions(inventory(), typed)
+    before = survey(marked(healthy(0), written), healthy(1), healthy(2))
+    assert recall_decisions(given, before, [written]).decisions.replace == names(2)
+    listed = (*members(0, 1), replace(member(2), id=0xF2))
+    for _ in range(2):  # the marker that a resumed run writes must still know of it
+        after = survey(marked(healthy(0, listed), written), healthy(1, listed), emptied(2))
+        assert recall_decisions(given, after, [written]).decisions == UNDECIDED
+        written = replace(written, decided=record_decisions(inventory(), after, name(0), [written]))
+
+
+@pytest.mark.parametrize("mode", ["plan", "abort"])
+def test_an_unknown_repair_is_neither_finished_nor_undone(cluster: FakeCluster, mode: Mode) -> None:
+    written = replace(recovery_marker(), forces=False, repairs=(RepairWork("future", names(1)),))
+    run = cluster.examine(marked(healthy(0), written), healthy(1), healthy(2), mode=mode)
+    found = run.current_diagnosis
+    assert (run.acts, [problem.code for problem in (found.rollback or found).problems]) == (False, ["repair-unknown"])
