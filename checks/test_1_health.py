@@ -19,7 +19,6 @@ from requorum.api import (
     check_verdict,
     command_for,
     describe_left_out,
-    nospace_remedy,
     note_each,
     postcondition,
     precondition,
@@ -84,7 +83,7 @@ def test_no_alarm(host: Host) -> None:
     facts = host.facts
     with postcondition(
         "no alarm is raised",
-        otherwise=f"For CORRUPT, compare the members first.\nFor NOSPACE:\n{nospace_remedy(facts.conf)}",
+        otherwise=dry_run_advice(),
     ):
         assert facts.api.status is not None, facts.api.error
         assert list(facts.api.status.errors) == []

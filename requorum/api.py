@@ -122,6 +122,7 @@ from requorum.plugin.steps.step import (
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until, wait_until_writable
 from requorum.problems import Problem
 from requorum.procedures.registry import uncorrected
+from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import with_wrong_owner
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
@@ -150,12 +151,14 @@ __all__ = [
     "EtcdMember",
     "Executor",
     "FlannelHosts",
+    "FreeSpace",
     "Host",
     "HostBaseline",
     "HostFacts",
     "Learner",
     "Masters",
     "Problem",
+    "RaiseQuota",
     "Restoration",
     "Role",
     "Roles",

@@ -7,10 +7,10 @@ from dataclasses import replace
 from requorum.api import (
     FROM_SURVIVOR,
     LOST,
-    NOSPACE,
     Change,
     Cluster,
     Executor,
+    FreeSpace,
     Host,
     HostFacts,
     Role,
@@ -25,11 +25,8 @@ from requorum.api import (
     commit_wal_advice,
     compare_with_backup,
     do_not_force_advice,
-    has_alarm,
     is_restarted_later,
     liveness_probe,
-    nospace_note,
-    nospace_remedy,
     not_compared_note,
     note,
     note_each,
@@ -42,6 +39,7 @@ from requorum.api import (
     seconds_to_load,
     step,
     wait_for,
+    wait_until,
     wait_until_writable,
 )
 
@@ -154,13 +152,16 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
         keeps_running = is_restarted_later(cluster, current)
         if not keeps_running:
             executor.apply(operations.etcd.restart_if_forced(current, seconds_to_load(facts)))
-        disarm_nospace(executor, facts)
     with postcondition("--force-new-cluster is not configured, and not in use unless a later step restarts etcd"):
         current = replace(current, processes=()) if keeps_running else host.etcd.read_facts("unit", "process")
         require(check_not_forced(current))
+    if FreeSpace(cluster.run).members:  # It refuses writes until step 47.4.
+        with postcondition("the survivor serves a linearizable read", otherwise=host.etcd.log_advice):
+            wait_until(host.etcd.is_healthy, timeout=60)
+        return
     with postcondition(
         "the survivor accepts writes",
-        otherwise=f"Read etcd's log:\n{host.etcd.log_command}\nIf it reports NOSPACE:\n{nospace_remedy(facts.conf)}",
+        otherwise=f"Read etcd's log:\n{host.etcd.log_command}\nIf it reports NOSPACE, rerun. The new run frees space.",
     ):
         wait_until_writable(host.etcd)
         note("The cluster accepts writes again.", topic="writable")
@@ -214,10 +215,3 @@ def start_forced(executor: Executor, host: Host, cluster: Cluster) -> None:
 def remove_force_flag(facts: HostFacts) -> list[Change]:
     """Make the next start a normal one. If a revision bump was interrupted, the data is put in order first."""
     return [*operations.bump.settle(facts), *operations.etcd.leave_running_without_force(facts)]
-
-
-def disarm_nospace(executor: Executor, facts: HostFacts) -> None:
-    """Disarm a NOSPACE alarm of the old cluster, with which the survivor would refuse writes."""
-    executor.apply(operations.etcd.disarm_nospace(facts))
-    if has_alarm(facts, NOSPACE):
-        note(nospace_note(facts.conf))

@@ -11,6 +11,7 @@ from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.rollback import RollbackPlan
+from requorum.diagnosis.space import is_out_of_space
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.joins.survivor_restart import can_restart_last, has_led_a_join
 from requorum.facts.bump import is_bump_pending
@@ -243,9 +244,9 @@ class Roles:
 
     @property
     def _is_large(self) -> bool:
-        """Whether comparing the survivor's database takes long enough to delay its clients."""
+        """Whether comparing the survivor's database takes long enough to delay clients that could write."""
         survivor = self.reached.get(self.diagnosis.survivor)
-        return survivor is not None and has_large_database(survivor)
+        return survivor is not None and has_large_database(survivor) and not is_out_of_space(survivor)
 
     def _with_client(self, role: Role) -> set[str]:
         return {name for name, facts in self.all_reached.items() if role.value in client_roles(facts)}

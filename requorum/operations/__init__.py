@@ -13,6 +13,7 @@ from requorum.operations import (
     pod_log,
     restart,
     restore,
+    space,
 )
 
 __all__ = [
@@ -28,4 +29,5 @@ __all__ = [
     "pod_log",
     "restart",
     "restore",
+    "space",
 ]

@@ -12,9 +12,10 @@ from requorum.procedures.base import Procedure
 from requorum.procedures.recovery import RecoveryProcedure
 from requorum.procedures.repair import Repair
 from requorum.procedures.restore import RestoreProcedure
+from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import StartRepair
 
-REPAIRS: list[type[Repair]] = [StartRepair]
+REPAIRS: list[type[Repair]] = [FreeSpace, RaiseQuota, StartRepair]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
 
 

@@ -265,7 +265,7 @@ class Remote:
             return Output(124, "", error.found)
         return Output(found.exit, found.stdout, found.stderr, found.truncated, found.stdout_bytes)
 
-    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0, stdin: bytes | None = None) -> str:
         """Write the script's output to a local file, and return its SHA-256. Give its expected `size` if it may be large.
 
         The file is written atomically with mode 0600. Raises as `stream` does, or OSError if the file cannot be written.
@@ -281,7 +281,12 @@ class Remote:
                 return digest
 
             self._stream(
-                script, open_sink, seconds, size, lambda: f"{digest.size} bytes, SHA-256 {digest.sha256}, to {to}"
+                script,
+                open_sink,
+                seconds,
+                size,
+                lambda: f"{digest.size} bytes, SHA-256 {digest.sha256}, to {to}",
+                stdin,
             )
         return digest.sha256
 
@@ -294,9 +299,17 @@ class Remote:
         self._stream(script, open_sink, seconds, size, lambda: f"to {to}")
 
     def _stream(
-        self, script: str, open_sink: Callable[[], Sink], seconds: float, size: int, summary: Callable[[], str]
+        self,
+        script: str,
+        open_sink: Callable[[], Sink],
+        seconds: float,
+        size: int,
+        summary: Callable[[], str],
+        stdin: bytes | None = None,
     ) -> None:
-        call = _Call((harmless(script),), script, wire.new_mark(), seconds, size=size)  # the content is not shown
+        call = _Call(
+            (harmless(script),), script, wire.new_mark(), seconds, stdin, size=size
+        )  # the content is not shown
         stderr = CappedBuffer(OUTPUT_BYTES)
         ended = self._execute_and_report(
             call, lambda: (open_sink(), stderr.emptied()), lambda: (f"[{summary()}]", as_text(stderr.data))

@@ -211,20 +211,6 @@ def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
 
 
 @full
-@pytest.mark.parametrize("release", ["bullseye", "bookworm"])
-def test_nospace_alarm_is_reported_with_its_remedy(labs: Labs, release: str) -> None:
-    """The quorum serves reads and refuses writes. etcd 3.3 does not list the alarm in its status."""
-    lab = labs(release=release)
-    healthy_with_writes(lab)
-    for host in lab.hosts:
-        write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", "16384")
-    in_parallel(lambda host: lab.run(host, "systemctl restart etcd"), lab.hosts)
-    lab.wait_healthy()
-    assert "database space exceeded" in lab.etcdctl("etcd-0", "put one more", check=False).stderr
-    refused(lab, "restartable", ["NOSPACE", "etcdctl compact", "etcdctl defrag", "etcdctl alarm disarm"])
-
-
-@full
 def test_one_emptied_member_of_three_is_replaced_without_forcing(lab3: Lab) -> None:
     writes = broken(lab3, ["etcd-1"], "destroyed")
     done = run(lab3)

@@ -7,29 +7,22 @@ See "Survivor" in docs/design/hazards.md.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from datetime import timedelta
 
 import pytest
 
 from lab import Lab, machine, wait
-from lab.parallel import in_parallel
-from lab.writer import Write
 from tests.rehearsal.hazards import (
     LOST,
-    empty,
-    healthy_with_writes,
     put,
     recovers,
     refused,
     reissue_certificates,
     stop,
     take_port,
-    write_conf,
 )
-from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
-from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.runbook_runs import assert_outcome, broken, run
 
 Labs = Callable[..., Lab]
 FULL = pytest.mark.full
@@ -126,52 +119,6 @@ def test_survivor_that_could_not_restart_is_refused(lab3: Lab, cause: str, runs:
     make(lab3)
     done = refused(lab3, "lost", ["etcd-0.example.com", "Check that the host can be changed", *says])
     assert "CA is not the one that" not in done.flat
-
-
-def _quota_reached(lab: Lab) -> list[Write]:
-    """Exceed the quota on every host, then empty two of them. Return the writes."""
-    writes = healthy_with_writes(lab)
-    for host in lab.hosts:
-        write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", "16384")
-    in_parallel(lambda host: lab.run(host, "systemctl restart etcd"), lab.hosts)
-    lab.wait_healthy()
-    assert "database space exceeded" in lab.etcdctl("etcd-0", "put one more", check=False).stderr
-    empty(lab, LOST)
-    return writes
-
-
-@FULL
-@pytest.mark.parametrize(("release", "restarted"), [("bullseye", False), ("bookworm", True)])
-def test_survivor_at_its_quota_is_refused_until_the_quota_is_raised(labs: Labs, release: str, restarted: bool) -> None:
-    """The forced cluster would refuse writes. With a larger quota, the recovery clears the alarm.
-
-    A survivor that was not restarted still reports its status, but etcd 3.3 does not list alarms there.
-    """
-    lab = labs(release=release)
-    writes = _quota_reached(lab)
-    if restarted:
-        lab.run("etcd-0", "systemctl restart --no-block etcd")
-    done = refused(lab, "lost", ["NOSPACE", "the quota on this host is 16384", "The recovery then clears the alarm"])
-    remedies = set(re.findall(r"Do\s+not\s+restart\s+etcd\.\n +(sed .+)", done.output))
-    (remedy,) = remedies
-    in_parallel(lambda host: lab.run(host, remedy), lab.hosts)
-    recovers(lab, writes, ["the NOSPACE alarm is now cleared"])
-    lab.etcdctl("etcd-1", "put one more")
-
-
-@FULL
-def test_rerun_clears_the_alarm_after_a_killed_run(lab3: Lab) -> None:
-    """The run is killed in step 44, right before the alarm is disarmed."""
-    writes = _quota_reached(lab3)
-    for host in lab3.hosts:
-        write_conf(lab3, host, "ETCD_QUOTA_BACKEND_BYTES", "8589934592")
-    first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 6", "how": "before"})
-    assert first.returncode == -9, first.stdout
-    assert "NOSPACE" in lab3.etcdctl("etcd-0", "alarm list").stdout
-    says = ["the NOSPACE alarm is now cleared", "3 of 3 members"]
-    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=says)
-    assert_cluster_complete(lab3, writes)
-    assert left_behind(lab3) == []
 
 
 WANTS = """[Unit]

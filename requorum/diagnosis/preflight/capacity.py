@@ -1,9 +1,8 @@
 """Check alarms, quotas and disk space, so that the recovered cluster will accept writes.
 
 When any member reaches its quota, etcd raises the NOSPACE alarm, and all members refuse writes until it is cleared,
-even after a restart. Without a quorum the alarm cannot be cleared and the database cannot be compacted, but the quota
-can be raised in the configuration. So the operator raises the quota first, and the recovery clears the alarm once the
-survivor is a one-member cluster.
+even after a restart. `procedures.space` repairs that. The manual advice here is for a copy of the runbook that lacks
+the steps of that repair.
 """
 
 from __future__ import annotations
@@ -91,9 +90,9 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
                 "Restore the cluster from a snapshot that you trust, or ask for help.",
             )
         )
-    quota, size, raised = _quota(facts), database_bytes(survivor), has_alarm(survivor, NOSPACE)
+    quota, size, raised = configured_quota(facts), database_bytes(survivor), has_alarm(survivor, NOSPACE)
     keeps_running = is_survivor and facts.api.is_healthy and not facts.forced
-    headroom = HEADROOM if raised or quota < _quota(survivor) else 0
+    headroom = HEADROOM if raised or quota < configured_quota(survivor) else 0
     if size + headroom < quota or (keeps_running and not raised):
         return problems
     database = "The database" if is_survivor else f"The database of {survivor.name}"
@@ -104,12 +103,13 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
         remedy += "\nThe recovery then clears the alarm."
     else:
         summary += "With that quota, etcd would soon raise NOSPACE, and the whole cluster would refuse writes."
+        remedy += "\nOr let the recovery raise the quota on every member: rerun with --quota SIZE."
     return [*problems, Problem("quota-too-small", facts.name, summary, remedy)]
 
 
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
     conf, start = facts.conf, "Raise the quota on this host. Do not restart etcd."
-    if conf.launch is None and (facts.has_flag(QUOTA) or _configured_flag(facts)):
+    if has_quota_flag(facts):
         return (
             f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
         )
@@ -155,7 +155,7 @@ def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> 
     if not is_staged:
         upload = Use("backup", 0 if facts.marker else size, "the copy of the snapshot")
         problems += check_space(facts, [Use("data", size, "the restored data"), _NEW_WAL, upload, *_moved_wal(facts)])
-    if size >= (quota := _quota(facts)):
+    if size >= (quota := configured_quota(facts)):
         summary = (
             f"The snapshot has {size} bytes, and the quota on this host is {quota}. "
             "The restored cluster would refuse writes."
@@ -220,7 +220,7 @@ def database_bytes(facts: HostFacts) -> int:
 
 def quota_bytes(facts: HostFacts) -> int | None:
     """Return the member's quota; None if the limit is disabled."""
-    return None if (quota := _quota(facts)) == _UNLIMITED else quota
+    return None if (quota := configured_quota(facts)) == _UNLIMITED else quota
 
 
 def has_large_database(facts: HostFacts) -> bool:
@@ -231,6 +231,11 @@ def has_large_database(facts: HostFacts) -> bool:
 def seconds_to_load(through: HostFacts) -> int:
     """Return how long this member may take to read its whole database, or a joining member to receive and load it."""
     return database_bytes(through) // LOAD_BYTES_PER_SECOND
+
+
+def has_quota_flag(facts: HostFacts) -> bool:
+    """Return whether the quota is a flag on a command line that is not among the settings that Requorum can edit."""
+    return facts.conf.launch is None and bool(facts.has_flag(QUOTA) or _configured_flag(facts))
 
 
 def _configured_flag(facts: HostFacts) -> str:
@@ -245,9 +250,18 @@ def _configured_flag(facts: HostFacts) -> str:
     return match[1] if match else ""
 
 
-def _quota(facts: HostFacts) -> int:
+def configured_quota(facts: HostFacts) -> int:
     """Return the quota in bytes at etcd's next start. If no file sets it, a flag of the running process counts."""
     running = _QUOTA_FLAG.search(" ".join(word for process in facts.processes for word in process.argv))
-    text = _configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else "")
+    return _parse_quota(_configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else ""))
+
+
+def running_quota(facts: HostFacts) -> int | None:
+    """Return the quota that etcd was started with; None if it is stopped, or its process does not show its settings."""
+    shown = [one for one in facts.processes if one.setting(QUOTA) or one.data_dir]
+    return _parse_quota(shown[0].setting(QUOTA)) if len(shown) == 1 else None
+
+
+def _parse_quota(text: str) -> int:
     quota = int(text) if re.fullmatch(r"-?\d+", text) else 0
     return _UNLIMITED if quota < 0 else quota or _DEFAULT_QUOTA

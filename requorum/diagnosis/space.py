@@ -1,0 +1,83 @@
+"""Decide whether a cluster has run out of space, and whether its data will fit the quota after a repair."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from requorum.audit.text import size as readable
+from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import NOSPACE, configured_quota, database_bytes, has_alarm, running_quota
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.wording import lines, rerun_with
+from requorum.etcd.storage.usage import Usage
+from requorum.facts.host import HostFacts
+from requorum.problems import Problem
+
+FULL = 0.9
+"""Live data above this share of the quota would raise the alarm again soon."""
+_SMALLEST_SUGGESTION = 64 << 20
+
+
+def is_out_of_space(facts: HostFacts) -> bool:
+    """Return whether a member has the NOSPACE alarm, or will raise it at the next write."""
+    quota = running_quota(facts) if facts.api.is_healthy else configured_quota(facts)
+    return has_alarm(facts, NOSPACE) or (quota is not None and database_bytes(facts) >= quota)
+
+
+def without_alarm(facts: HostFacts) -> HostFacts:
+    """Return a member's facts without NOSPACE in its status. Any other alarm stays."""
+    if (status := facts.api.status) is None:
+        return facts
+    errors = tuple(error for error in status.errors if NOSPACE not in error)
+    return replace(facts, api=replace(facts.api, status=replace(status, errors=errors)))
+
+
+def effective_quota(facts: HostFacts) -> int:
+    """Return the smaller of the quota that a member serves with and the quota of its next start."""
+    running = running_quota(facts) if facts.api.is_healthy else None
+    return min(configured_quota(facts), running or configured_quota(facts))
+
+
+def kept_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[HostFacts]:
+    """Return the voters that keep their database. Any one of them can raise the alarm, so stopped ones count too."""
+    survivor = reached.get(found.survivor)
+    voters = survivor.api.members.voters if survivor and survivor.api.members else ()
+    started = {member.id for member in voters if member.client_urls}
+
+    def is_kept(facts: HostFacts) -> bool:
+        has_own_data = facts.data is not None and facts.data.node_id in started
+        # What an attempt to force this member has left is undone only by its join.
+        can_start = has_own_data and not facts.unit.forced and not facts.machine.saved_segment
+        return facts.name in found.members or can_start
+
+    return [facts for name, facts in reached.items() if name not in found.others and is_kept(facts)]
+
+
+def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Problem]:
+    """Return a problem if the data would fill this host's quota even without old revisions."""
+    if usage.size <= FULL * quota:
+        return []
+    summary = lines(
+        f"The current keys need about {readable(usage.size)}, and the quota is {readable(quota)}. "
+        "Dropping old revisions would not free enough space. The largest key prefixes are:",
+        *(
+            f"  {readable(one.size):>9}  {one.keys:>7} {'key ' if one.keys == 1 else 'keys'}  {repr(one.text)[2:-1]}"
+            for one in usage.largest
+        ),
+    )
+    deletion = "While the cluster has quorum, you can instead delete keys that you do not need, and rerun."
+    return [_ask_for_quota("quota-full", facts, summary, usage.size, deletion)]
+
+
+def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
+    """Return a problem if a database file of this size reaches this host's quota."""
+    summary = f"The database has {readable(size)}, and the quota is {readable(quota)}. The cluster would refuse writes."
+    return [_ask_for_quota("quota-too-small", facts, summary, size)] if size >= quota else []
+
+
+def _ask_for_quota(code: str, facts: HostFacts, summary: str, size: int, alternative: str = "") -> Problem:
+    """Suggest the next power of two that leaves room for half as much data again."""
+    decision = Decisions(quota=max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length()))
+    remedy = lines(f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", alternative)
+    return Problem(code, facts.name, summary, remedy, decision)

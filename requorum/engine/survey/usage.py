@@ -1,0 +1,61 @@
+"""Read how much of a member's database is live data, and how far it is compacted. This changes nothing."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+
+from requorum.engine.comparisons.hashes import page_bounds
+from requorum.engine.survey.member_data import fetched_store
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.usage import Usage, estimate_usage
+from requorum.facts.database import read_database
+from requorum.facts.host import HostFacts
+from requorum.facts.key_pages import PAGES, encode_bounds
+from requorum.facts.shell import CTL
+from requorum.remote import Remote, RemoteError, temp_directory
+from requorum.remote.watch import watch_read
+
+SIZES_COMMAND = f"""#: list the size of every key
+{CTL}{PAGES}set -o pipefail
+export LC_ALL=C
+PATIENCE=60s
+pages 0 | tr '{{' '\\n' |
+  awk -F'"' '$2 == "key" {{ print substr($4, 1, 88), int((length($4) + ($12 == "value" ? length($14) : 0)) * 3 / 4) }}'"""
+"""Prints the start of each key in base64, and the size of the key and its value. It reads the bounds of the pages."""
+
+_RECORD_OVERHEAD = 14
+"""The typical size of a record's revisions, version and field headers."""
+
+
+def measure_usage(remote: Remote, facts: HostFacts) -> Usage:
+    """Measure the live data. A healthy member lists it, and the database of any other is fetched.
+
+    Raises DataError, OSError, RemoteError or ValueError.
+    """
+    if not facts.api.is_healthy:
+        with fetched_store(remote, f"{facts.conf.snap_dir}/db") as store:
+            return estimate_usage(store.sizes())
+    bounds, script = encode_bounds(page_bounds(remote, facts)), watch_read("Measure the keys", 0, SIZES_COMMAND)
+    with temp_directory() as directory:
+        remote.fetch(script, directory / "sizes", seconds=120, stdin=bounds)
+        with (directory / "sizes").open("rb") as listing:
+            return estimate_usage(parse_sizes(listing))
+
+
+def parse_sizes(lines: Iterable[bytes]) -> Iterator[tuple[bytes, int]]:
+    """Parse the output of `SIZES_COMMAND`. Raises ValueError if it is malformed."""
+    for key, size in map(bytes.split, lines):
+        yield base64.b64decode(key), int(size) + _RECORD_OVERHEAD
+
+
+def read_compact_revision(remote: Remote, facts: HostFacts) -> int | None:
+    """Return the revision of the last compaction; 0 if there was none, and None if the database cannot be read."""
+    if facts.data is not None:
+        return facts.data.db.compact_revision if facts.data.db else None
+    for _ in range(3):  # etcd may write to the file during a read.
+        with suppress(DataError, RemoteError):
+            return read_database(remote, facts.conf.snap_dir, read_db()).compact_revision
+    return None

@@ -1,0 +1,44 @@
+"""Free space in the database, and raise its quota."""
+
+from __future__ import annotations
+
+from requorum.changes import Change
+from requorum.changes.membership import DisarmNoSpace
+from requorum.changes.space import Compact, Defragment
+from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, has_quota_flag, seconds_to_load
+from requorum.facts.host import HostFacts
+from requorum.operations.etcd import change_settings
+from requorum.runtimes.registry import runtime_of
+
+
+def compact(facts: HostFacts) -> list[Change]:
+    """Drop the old revisions of every key, through this member."""
+    return [Compact(facts.name, _patience(facts))]
+
+
+def defragment(facts: HostFacts) -> list[Change]:
+    """Shrink this member's database file to the records that it contains."""
+    return [Defragment(facts.name, _patience(facts))]
+
+
+def disarm(facts: HostFacts) -> list[Change]:
+    """Disarm the NOSPACE alarm through this member, even if it was raised after the survey."""
+    return [DisarmNoSpace(facts.name)]
+
+
+def raise_quota(facts: HostFacts, quota: int) -> list[Change]:
+    """Write the quota for etcd's next start, unless a larger one is set. Raises MissingFactError if it cannot be written."""
+    if configured_quota(facts) > quota or has_quota_flag(facts):  # The operator has to edit such a flag.
+        return []
+    return change_settings(facts, {QUOTA: str(quota)})
+
+
+def start(facts: HostFacts) -> list[Change]:
+    """Start a member on its own data, and wait until it serves."""
+    runtime = runtime_of(facts)
+    return [*(runtime.unfence(facts) if facts.unit.fenced else []), *runtime.start(facts, seconds_to_load(facts))]
+
+
+def _patience(facts: HostFacts) -> int:
+    """Allow for the pauses that etcd makes between the batches of a compaction."""
+    return 120 + 4 * seconds_to_load(facts)

@@ -1,0 +1,233 @@
+"""The repairs for a full quota: free space in the database and, with `--quota`, raise the quota.
+
+The alarm is disarmed only once every member's database is below its quota. Otherwise the next write would raise it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import cast
+
+from requorum import operations
+from requorum.audit.text import size as readable
+from requorum.decisions import QUOTA_OPTION
+from requorum.diagnosis import space
+from requorum.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, has_quota_flag, running_quota
+from requorum.diagnosis.preflight.start_failures import start_obstacles
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.verdict.members import may_join
+from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.engine.roles import Role, Roles
+from requorum.engine.run import Run
+from requorum.engine.survey.usage import measure_usage, read_compact_revision
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.usage import Usage
+from requorum.facts.host import HostFacts, MissingFactError
+from requorum.problems import Problem
+from requorum.procedures.repair import Repair
+from requorum.remote import RemoteError
+
+_COMPACTED, _ORIGINAL, _WANTED = "compacted on ", "quota on ", "raise to "
+"""The beginnings of the keys in the marker's details."""
+
+
+class FreeSpace(Repair):
+    """Compact the history, defragment the members and disarm the NOSPACE alarm."""
+
+    name, title = "nospace", "Free space"
+    steps_file = "test_full_quota.py"
+    no_return, no_return_step = "compacting the history", "test_compact"
+    corrects = ("quota-too-small",)
+
+    def find(self) -> Collection[str]:
+        """Return every member if one is out of space, because the alarm stops them all."""
+        is_full = any(map(space.is_out_of_space, self.run.reached.values()))
+        return [facts.name for facts in _possible_members(self.run)] if is_full else ()
+
+    def findings(self) -> Iterator[Problem]:
+        """Yield the alarm, unless an interrupted run has disarmed it."""
+        if self.find():
+            yield Problem(
+                "alarm-nospace", "", "The database has reached its quota (NOSPACE), so etcd refuses every write."
+            )
+
+    def disregard_fault(self, survey: Survey) -> Survey:
+        """Return the survey without the alarm."""
+        return {name: space.without_alarm(f) if isinstance(f, HostFacts) else f for name, f in survey.items()}
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Add the repair, unless only data that is going to be replaced is out of space."""
+        kept = space.kept_members(found, self.run.reached)
+        is_needless = kept and not any(map(space.is_out_of_space, kept)) and not self._recorded()
+        return found if is_needless else super().diagnose(found)
+
+    def details(self) -> Mapping[str, str]:
+        """Return how far each database was compacted before the repair."""
+        found = {name: self._compacted(name) for name, facts in self.run.reached.items() if facts.has_data}
+        return {_COMPACTED + name: str(revision) for name, revision in found.items() if revision is not None}
+
+    def is_past_no_return(self) -> bool:
+        """Return whether the alarm is gone, or a database is compacted further than any was at first."""
+        before = _numbers(self, _COMPACTED)
+        if not before or not self.find():
+            return True
+        now = (self._compacted(name) for name in before if name in self.run.reached)
+        return any(revision is None or revision > max(before.values()) for revision in now)
+
+    def _compacted(self, name: str) -> int | None:
+        return read_compact_revision(self.run.remotes[name], self.run.reached[name])
+
+    def describe(self) -> str:
+        """Say that old revisions are dropped."""
+        if not self.members:
+            return "Space has been freed already. The members will be verified."
+        return (
+            "The database has reached its quota (NOSPACE). After the backup, a compaction will drop all old revisions. "
+            "Every key keeps its current value. The members will be defragmented one at a time, the leader last, "
+            "and the alarm will be disarmed."
+        )
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """Refuse if the live data fills the quota. If it cannot be measured, the defragmentation will show its size."""
+        found = super().conclude(found)
+        source = self.run.reached.get(found.survivor)
+        if found.rollback or source is None or not self.members:
+            return found
+        tightest, quota = _smallest_quota(self.run)
+        if database_bytes(source) <= quota // 2:
+            return found
+        try:
+            return found.refused(space.check_live_data_fits(self._usage(source), tightest, quota))
+        except (DataError, OSError, RemoteError, ValueError) as error:
+            return replace(found, proof=(*found.proof, f"The live data could not be measured: {error}"))
+
+    def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
+        """Return a quota that is too small for a database that this run does not shrink."""
+        return _check_unshrunk_database(self.run)
+
+    def _usage(self, source: HostFacts) -> Usage:
+        """Measure once per run, because it reads every key. The data cannot grow while the cluster refuses writes."""
+        state, key = self.run.local_state, f"usage of {source.name}"
+        if key not in state:
+            state[key] = measure_usage(self.run.remotes[source.name], source)
+        return cast(Usage, state[key])
+
+    @classmethod
+    def select(cls, roles: Roles | Run) -> list[str]:
+        """Return the members whose space is still to be freed. There are none once a run has disarmed the alarm."""
+        found = roles.diagnosis
+        if found is None or not any(work.name == cls.name for work in found.repairs):
+            return []
+        kept = space.kept_members(found, roles.reached)
+        return [facts.name for facts in kept] if any(map(space.is_out_of_space, kept)) else []
+
+    @property
+    def members(self) -> list[str]:
+        """The result of `select` for this run."""
+        return self.select(self.run)
+
+    def check_below_quota(self, current: HostFacts) -> list[Problem]:
+        """Return a problem if this member would raise the alarm again. Its status and settings must be current."""
+        return space.check_file_fits(database_bytes(current), current, space.effective_quota(current))
+
+
+class RaiseQuota(Repair):
+    """Give every member at least the quota that `--quota` asks for."""
+
+    name, title = "quota", "Raise the quota"
+    steps_file = FreeSpace.steps_file
+    no_return, no_return_step = "editing the first quota", "test_raise_quota"
+    corrects = ("quota-too-small",)
+
+    @property
+    def quota(self) -> int:
+        """The largest quota that any run of this repair was given; 0 if there is none."""
+        return max([int(self.run.options.get(QUOTA_OPTION) or 0), *_numbers(self, _WANTED).values()])
+
+    def find(self) -> Collection[str]:
+        """Return the hosts that have a smaller quota."""
+        return [facts.name for facts in _possible_members(self.run) if self.quota and self.is_pending_on(facts)]
+
+    def is_pending_on(self, facts: HostFacts) -> bool:
+        """Return whether a host's settings or its running member have a smaller quota, or may have.
+
+        A process does not show what it has read from a YAML file. Under the alarm, that may be an older value.
+        """
+        is_in_doubt = facts.api.is_healthy and running_quota(facts) is None and space.is_out_of_space(facts)
+        return is_in_doubt or not self.is_in_effect(facts)
+
+    def is_in_effect(self, facts: HostFacts) -> bool:
+        """Return whether a host has the quota in its settings and, as far as that can be seen, in its running member."""
+        return space.effective_quota(facts) >= self.quota
+
+    def details(self) -> Mapping[str, str]:
+        """Return the original quotas and the new one. A later run may add a larger one."""
+        original = {_ORIGINAL + name: str(configured_quota(facts)) for name, facts in self.run.reached.items()}
+        return {**original, f"{_WANTED}{self.quota}": str(self.quota)}
+
+    def is_past_no_return(self) -> bool:
+        """Return whether a quota has been edited. The database may have outgrown the original one since."""
+        reached, original = self.run.reached, _numbers(self, _ORIGINAL)
+        return any(configured_quota(reached[name]) != quota for name, quota in original.items() if name in reached)
+
+    def describe(self) -> str:
+        """Name the quota, and say whether a restart interrupts the cluster."""
+        running = FreeSpace(self.run).members or self.run.hosts(Role.FINAL_MEMBERS)
+        pause = " With fewer than three members, clients have to wait for each restart." if len(running) < 3 else ""
+        return (
+            f"{QUOTA} will be raised to {self.quota} ({readable(self.quota)}). "
+            f"Running members will be restarted one at a time.{pause}"
+        )
+
+    def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
+        """Yield the hosts whose quota cannot be edited, and a quota that is still too small."""
+        for facts in (self.run.reached[name] for name in self.work.hosts):
+            if reason := self._why_not_editable(facts):
+                remedy = f"Set {QUOTA} to {self.quota} on that host by hand. Do not restart etcd. Then rerun."
+                yield Problem("quota-not-editable", facts.name, f"Its quota cannot be edited: {reason}", remedy)
+        yield from _check_unshrunk_database(self.run)
+
+    def _why_not_editable(self, facts: HostFacts) -> str:
+        if has_quota_flag(facts) and configured_quota(facts) < self.quota:
+            return f"a flag on etcd's command line overrides {facts.conf.path}."
+        try:
+            operations.space.raise_quota(facts, self.quota)
+        except MissingFactError as error:
+            return str(error)
+        return ""
+
+    def check_can_restart(self, facts: HostFacts) -> list[Problem]:
+        """Return why a member that is serving now would not start again."""
+        is_serving = facts.api.is_healthy and facts.name in self.run.current_diagnosis.members
+        return [*start_obstacles(facts), *check_data_directory(facts)] if is_serving else []
+
+    def remarks(self) -> Iterator[str]:
+        """Yield why `--quota` has had no effect, if it has had none."""
+        if self.quota and not self.find() and not self.applies():
+            yield f"Every quota is at least {readable(self.quota)} already. --quota never lowers one."
+
+
+def _possible_members(run: Run) -> list[HostFacts]:
+    return [facts for name, facts in run.reached.items() if facts.has_data or may_join(run.inventory, name)]
+
+
+def _numbers(repair: Repair, prefix: str) -> dict[str, int]:
+    """Return the recorded details whose keys have a prefix, by the rest of their keys."""
+    details = (pair for work in repair._recorded() for pair in work.details)
+    return {key.removeprefix(prefix): int(text) for key, text in details if key.startswith(prefix) and text.isdecimal()}
+
+
+def _smallest_quota(run: Run) -> tuple[HostFacts, int]:
+    """Return the final member with the smallest quota, and the quota that it has once this run has finished."""
+    members = (run.reached[name] for name in run.hosts(Role.FINAL_MEMBERS) if name in run.reached)
+    tightest = min(members, key=space.effective_quota)
+    return tightest, max(space.effective_quota(tightest), RaiseQuota(run).quota)
+
+
+def _check_unshrunk_database(run: Run) -> list[Problem]:
+    source = run.reached.get(run.current_diagnosis.survivor)
+    if source is None or FreeSpace(run).members:
+        return []
+    return space.check_file_fits(database_bytes(source), *_smallest_quota(run))

@@ -1,0 +1,212 @@
+"""Repair a cluster whose database has reached its quota (NOSPACE), and raise the quota if --quota is given.
+
+Space is freed after the comparisons, which need old revisions, and before the joins, which copy the database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from requorum.api import (
+    FROM_SURVIVOR,
+    Cluster,
+    Executor,
+    FreeSpace,
+    Host,
+    HostFacts,
+    RaiseQuota,
+    Role,
+    Roles,
+    action,
+    note,
+    operations,
+    postcondition,
+    precondition,
+    require,
+    role,
+    step,
+    uncorrected,
+    wait_for,
+    wait_until,
+    wait_until_writable,
+)
+
+PEER_ADVICE = "Read etcd's log on those hosts, and correct the fault. Then rerun."
+INSTALLER_TASK = (
+    "Set quota-backend-bytes to {} in whatever generates etcd's settings, such as Ansible or kubeadm's "
+    "ClusterConfiguration. Otherwise an upgrade may bring the old quota back."
+)
+
+
+@role
+def full_survivor(roles: Roles) -> set[str]:
+    """Select the survivor, if space is to be freed."""
+    return set(FreeSpace.select(roles)) & set(roles.hosts(Role.SURVIVOR))
+
+
+@role
+def full_cluster(roles: Roles) -> tuple[str, ...]:
+    """Select the control node, if space is to be freed."""
+    return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) else ()
+
+
+@role
+def full_stopped(roles: Roles) -> set[str]:
+    """Select the stopped voters whose space is to be freed."""
+    return set(FreeSpace.select(roles)) & set(roles.hosts(Role.JOINERS))
+
+
+@role
+def quota_members(roles: Roles) -> set[str]:
+    """Select the final members whose quota is raised."""
+    return set(roles.hosts(RaiseQuota.role())) & set(roles.hosts(Role.FINAL_MEMBERS))
+
+
+@role
+def quota_new_members(roles: Roles) -> set[str]:
+    """Select the new members whose quota is raised."""
+    return set(roles.hosts(quota_members)) & set(roles.hosts(Role.NEW_MEMBERS))
+
+
+@role
+def quota_full_members(roles: Roles) -> set[str]:
+    """Select the members whose quota is raised before the alarm is disarmed."""
+    return set(roles.hosts(quota_members)) & set(FreeSpace.select(roles))
+
+
+@role
+def quota_other_members(roles: Roles) -> set[str]:
+    """Select the remaining members whose quota is raised."""
+    return set(roles.hosts(quota_members)) - {*roles.hosts(quota_new_members), *roles.hosts(quota_full_members)}
+
+
+@step(13.4, "Check that the member can restart", on=quota_members, when=FROM_SURVIVOR, parallel=True)
+def test_can_restart_with_quota(host: Host, cluster: Cluster) -> None:
+    """A running etcd can outlive the files that it was started with."""
+    with precondition("etcd would start again after it is stopped"):
+        require(uncorrected(cluster.run, RaiseQuota(cluster.run).check_can_restart(host.facts)))
+
+
+@step(47.1, "Start the stopped member of a full cluster", on=full_stopped, when=FROM_SURVIVOR)
+def test_start_full_member(host: Host) -> None:
+    """If it started only after the others were defragmented, its database would raise the alarm again."""
+    with action("start etcd", otherwise=host.etcd.log_advice) as executor:
+        executor.apply(operations.space.start(host.facts))
+    with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+        wait_until(host.etcd.is_healthy, timeout=60)
+
+
+@step(47.2, "Compact the history", on=full_survivor, when=FROM_SURVIVOR)
+def test_compact(host: Host) -> None:
+    """Every key keeps its current value. The old revisions remain only in the backup."""
+    with precondition("the cluster has quorum", after=44):
+        wait_until(host.etcd.is_healthy, timeout=60)
+    with action("drop every revision before the current one", otherwise=host.etcd.log_advice) as executor:
+        executor.apply(operations.space.compact(host.facts))
+    with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+        wait_until(host.etcd.is_healthy, timeout=60)
+
+
+@step(47.25, "Defragment the members, the leader last", on=full_cluster, when=FROM_SURVIVOR)
+def test_defragment(cluster: Cluster) -> None:
+    """A member answers no request while it is defragmented, so each one must serve again before the next begins."""
+    members = FreeSpace(cluster.run).members
+    with precondition("every member is healthy", after=47.1, otherwise=PEER_ADVICE):
+        wait_for(lambda: unhealthy(cluster, members), [], timeout=60)
+    with action("defragment one member at a time") as executor:
+        for etcd in sorted(map(cluster.member, members), key=lambda one: is_leader(one.read_facts("api"))):
+            executor.apply(operations.space.defragment(etcd.surveyed))
+            if cluster.run.changes:
+                wait_until(etcd.is_healthy, timeout=60)
+    with postcondition("every member reports the size of its database"):
+        largest = max(cluster.member(name).status.db_bytes for name in members)
+        note(f"The database now has {largest / 1e6:.2f} MB.")
+
+
+@step(47.3, "Set the new member's quota", on=quota_new_members, when=FROM_SURVIVOR, parallel=True)
+def test_set_new_member_quota(host: Host, cluster: Cluster) -> None:
+    """The host is still fenced, so this needs no restart."""
+    repair = RaiseQuota(cluster.run)
+    with precondition("the host is fenced", after=30):
+        assert host.etcd.is_fenced()
+    with action("edit quota-backend-bytes") as executor:
+        executor.apply(operations.space.raise_quota(host.etcd.read_facts("conf"), repair.quota))
+    with postcondition("etcd will start with the new quota"):
+        assert repair.is_in_effect(read_quota_facts(host)), "The settings have a smaller quota."
+
+
+@step(47.35, "Restart the full member with the new quota", on=quota_full_members, when=FROM_SURVIVOR)
+def test_raise_full_member_quota(host: Host, cluster: Cluster) -> None:
+    """The quota is read only when etcd starts."""
+    restart_with_quota(host, cluster, FreeSpace(cluster.run).members, after=47.1)
+
+
+@step(47.4, "Disarm the NOSPACE alarm", on=full_survivor, when=FROM_SURVIVOR)
+def test_disarm_nospace(host: Host, cluster: Cluster) -> None:
+    """Writes are refused until the alarm is disarmed, however much space there is."""
+    repair = FreeSpace(cluster.run)
+    with precondition("every member's database is below its quota", after=47.25):
+        for name in repair.members:
+            require(repair.check_below_quota(cluster.member(name).read_facts("conf", "process", "api")))
+    with action("disarm the alarm") as executor:
+        executor.apply(operations.space.disarm(host.facts))
+    with postcondition(
+        "the cluster accepts writes", otherwise="If etcd reports that its space is exceeded, rerun with --quota SIZE."
+    ):
+        wait_until_writable(host.etcd)
+        note("The cluster accepts writes again.", topic="" if host.facts.api.is_healthy else "writable")
+
+
+@step(58.7, "Restart the member with the new quota", on=quota_other_members, when=FROM_SURVIVOR)
+def test_raise_quota(host: Host, cluster: Cluster) -> None:
+    """Without the alarm, a restart can wait until every host has joined. The others then keep the quorum."""
+    restart_with_quota(host, cluster, cluster.run.hosts(Role.FINAL_MEMBERS), after=51)
+
+
+@step(73.4, "List the task that keeps the new quota", on=RaiseQuota.role(once=True), when=FROM_SURVIVOR)
+def test_list_quota_task(cluster: Cluster) -> None:
+    """Requorum edits the files that etcd reads, and not the sources from which an installer writes them."""
+    with postcondition("the task is listed"):
+        note(INSTALLER_TASK.format(RaiseQuota(cluster.run).quota), topic="manual-task")
+
+
+# The details of the steps above
+
+
+def restart_with_quota(host: Host, cluster: Cluster, members: Iterable[str], *, after: float) -> None:
+    """Stop etcd, edit its quota and start it, unless it has the quota. An edit of a running pod would restart it too."""
+    repair, peers = RaiseQuota(cluster.run), [name for name in members if name != host.name]
+
+    def start_again(executor: Executor) -> str:
+        executor.apply(operations.space.start(host.facts))
+        return "etcd is running again"
+
+    with precondition("every other member is healthy, so this one can restart", after=after, otherwise=PEER_ADVICE):
+        wait_for(lambda: unhealthy(cluster, peers), [], timeout=60)
+    with action(
+        "restart etcd with the new quota-backend-bytes, unless it has that quota",
+        otherwise=host.etcd.log_advice,
+        rollback=start_again,
+    ) as executor:
+        if repair.is_pending_on(facts := read_quota_facts(host)):
+            edits = operations.space.raise_quota(facts, repair.quota)
+            executor.apply([*operations.etcd.stop(facts), *edits, *operations.space.start(facts)])
+    with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+        wait_until(host.etcd.is_healthy, timeout=60)
+    with postcondition("the member has the new quota"):
+        assert repair.is_in_effect(read_quota_facts(host)), "etcd is running with a smaller quota."
+
+
+def read_quota_facts(host: Host) -> HostFacts:
+    """Read everything again on which a member's quota depends."""
+    return host.etcd.read_facts("conf", "unit", "process", "api")
+
+
+def unhealthy(cluster: Cluster, names: Iterable[str]) -> list[str]:
+    """Return those of these members that serve no linearizable read."""
+    return [name for name in names if not cluster.member(name).is_healthy()]
+
+
+def is_leader(facts: HostFacts) -> bool:
+    """Return whether a member reports itself as the leader."""
+    return facts.api.status is not None and facts.api.status.leader == facts.api.status.member_id

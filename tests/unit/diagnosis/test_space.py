@@ -1,0 +1,155 @@
+"""When space is freed or the quota is raised, and when that is refused. The hosts and the measurements are fakes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.records import ABORT_TOO_LATE, Mode
+from requorum.decisions import QUOTA_OPTION
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.run import Run
+from requorum.engine.survey.authentication import LoginCheck
+from requorum.etcd.storage.backend import Alarm
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.usage import Usage, estimate_usage
+from requorum.facts.host import HostFacts
+from requorum.operations.marker import marker_for
+from requorum.procedures import inspection, space
+from requorum.procedures.space import FreeSpace, RaiseQuota
+from requorum.remote import Remote
+from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, names, process, stopped, survey
+
+GIB = 1 << 30
+Examine = Callable[..., Run]
+
+
+@pytest.fixture
+def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
+    monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
+    monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
+    monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
+
+    def examined(*hosts: HostFacts, live: int = 1000, quota: int = 0, compacted: int = 0, mode: Mode = "plan") -> Run:
+        def fake_usage(*_: object) -> Usage:
+            if not live:
+                raise DataError("the disk failed")
+            return estimate_usage([(b"/registry/events/default/a", live), (b"/a\x1b[2J\n/b", 5)])
+
+        monkeypatch.setattr(space, "measure_usage", fake_usage)
+        monkeypatch.setattr(space, "read_compact_revision", lambda *_: compacted)
+        run = Run(mode, inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
+        run.options = {QUOTA_OPTION: str(quota or "")}
+        inspection.examine(run)
+        return run
+
+    return examined
+
+
+def full(n: int, *, alarm: bool = True) -> HostFacts:
+    facts, errors = healthy(n), ("memberID:1 alarm:NOSPACE ",) * alarm
+    assert facts.api.status is not None
+    api = replace(facts.api, status=replace(facts.api.status, errors=errors, db_bytes=2 * GIB))
+    return replace(facts, api=api, processes=(replace(process(), environ={"ETCD_DATA_DIR": facts.conf.data_dir}),))
+
+
+def full_on_disk(n: int) -> HostFacts:
+    found = data(n)
+    assert found.db is not None
+    return leaderless(n, replace(found, db=replace(found.db, alarms=(Alarm(1, "NOSPACE"),), size=2 * GIB)))
+
+
+def with_quota(n: int, facts: HostFacts, quota: int) -> HostFacts:
+    return replace(facts, conf=conf(n, ETCD_QUOTA_BACKEND_BYTES=str(quota)))
+
+
+def marked(run: Run, *hosts: HostFacts) -> list[HostFacts]:
+    return [replace(one, marker=marker_for(run.reached[one.name], run.marker)) for one in hosts]
+
+
+def codes(run: Run) -> list[str]:
+    return [problem.code for problem in (run.current_diagnosis.rollback or run.current_diagnosis).problems]
+
+
+FULL, HEALTHY = [full(n) for n in range(3)], [healthy(n) for n in range(3)]
+LOST = [full_on_disk(0), emptied(1), emptied(2)]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "verdict", "members"),
+    [
+        (FULL, Verdict.UNFINISHED, (0, 1, 2)),
+        ([full(0, alarm=False), *HEALTHY[1:]], Verdict.UNFINISHED, (0, 1, 2)),
+        ([*FULL[:2], emptied(2)], Verdict.DEGRADED, (0, 1)),
+        (LOST, Verdict.LOST, (0,)),
+        (HEALTHY, Verdict.HEALTHY, ()),
+    ],
+)
+def test_space_is_freed_on_the_members_that_keep_their_data(
+    examine: Examine, hosts: list[HostFacts], verdict: Verdict, members: tuple[int, ...]
+) -> None:
+    run = examine(*hosts)
+    assert (run.current_diagnosis.verdict, codes(run), FreeSpace(run).members) == (verdict, [], [*names(*members)])
+
+
+@pytest.mark.parametrize("hosts", [FULL, LOST])
+def test_live_data_that_fills_the_quota_is_refused_until_the_quota_is_enough(
+    examine: Examine, hosts: list[HostFacts]
+) -> None:
+    [problem] = examine(*hosts, live=2 * GIB).current_diagnosis.problems
+    assert "2.1 GB 1 key /registry/events/" in " ".join(problem.summary.split())
+    assert problem.summary.endswith(r"/a\x1b[2J\n/")
+    assert codes(examine(*hosts, live=2 * GIB, quota=2 * GIB + 1)) == ["quota-full"]
+    assert problem.decisions.quota == 4 * GIB
+    assert examine(*hosts, live=2 * GIB, quota=4 * GIB).acts
+
+
+def test_the_smallest_quota_counts_even_on_a_joiner(examine: Examine) -> None:
+    [problem] = examine(*LOST[:2], with_quota(2, emptied(2), GIB), live=GIB).current_diagnosis.problems
+    assert (problem.code, problem.host) == ("quota-full", *names(2))
+
+
+def test_a_quota_that_was_edited_without_a_restart_does_not_count(examine: Examine) -> None:
+    hosts = [with_quota(n, full(n), 8 * GIB) for n in range(3)]
+    assert codes(examine(*hosts, live=2 * GIB)) == ["quota-full"]
+    assert RaiseQuota(examine(*hosts, live=2 * GIB, quota=4 * GIB)).work.hosts == names(0, 1, 2)
+
+
+def test_a_failed_measurement_is_reported_and_a_full_member_is_still_caught(examine: Examine) -> None:
+    run = examine(*FULL, live=0)
+    assert run.acts
+    assert "could not be measured: the disk failed" in run.current_diagnosis.proof[-1]
+    assert [len(FreeSpace(run).check_below_quota(one)) for one in (full(0), healthy(0))] == [1, 0]
+
+
+def test_no_quota_is_lowered_and_a_healthy_cluster_is_not_compacted(examine: Examine) -> None:
+    run = examine(healthy(0), with_quota(1, healthy(1), 8 * GIB), with_quota(2, healthy(2), -1), quota=4 * GIB)
+    assert [(work.name, work.hosts) for work in run.current_diagnosis.repairs] == [("quota", names(0))]
+
+
+def test_a_flag_outside_the_settings_is_refused(examine: Examine) -> None:
+    flagged = replace(healthy(0), unit=replace(healthy(0).unit, exec_start=f"etcd --quota-backend-bytes={GIB}"))
+    assert codes(examine(flagged, *HEALTHY[1:], quota=4 * GIB)) == ["quota-not-editable"]
+
+
+def test_a_resumed_run_remembers_the_quota_and_includes_the_stopped_member(examine: Examine) -> None:
+    hosts = marked(examine(*FULL, quota=4 * GIB), stopped(0), *FULL[1:])
+    run = examine(*hosts)
+    assert (run.acts, RaiseQuota(run).quota, FreeSpace(run).members) == (True, 4 * GIB, [*names(0, 1, 2)])
+    assert RaiseQuota(examine(*marked(examine(*hosts, quota=8 * GIB), *hosts))).quota == 8 * GIB
+
+
+def test_writes_after_the_repair_are_not_compacted_by_a_resumed_run(examine: Examine) -> None:
+    run = examine(*marked(examine(*FULL), *HEALTHY))
+    assert (run.acts, FreeSpace(run).members) == (True, [])
+
+
+def test_an_abort_is_refused_after_the_compaction_or_an_edit(examine: Examine) -> None:
+    hosts = marked(examine(*FULL, quota=4 * GIB, compacted=7), *FULL)
+    assert codes(examine(*hosts, mode="abort", compacted=7)) == []
+    assert codes(examine(*hosts, mode="abort", compacted=50)) == [ABORT_TOO_LATE]
+    assert codes(examine(with_quota(0, hosts[0], 4 * GIB), *hosts[1:], mode="abort", compacted=7)) == [ABORT_TOO_LATE]
