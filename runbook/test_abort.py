@@ -68,7 +68,7 @@ def test_can_be_restored(host: Host) -> None:
 def test_remove_force_flag(host: Host) -> None:
     """Undo step 42 if it was interrupted before etcd started."""
     with precondition("etcd is not running with --force-new-cluster"):
-        assert not host.etcd.is_forced()
+        assert host.facts.was_found_forced or not host.etcd.is_forced()
     with action("remove --force-new-cluster") as executor:
         executor.apply(operations.etcd.clear_start_path(host.facts))
     with postcondition("etcd would start without --force-new-cluster"):

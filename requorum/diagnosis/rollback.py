@@ -334,7 +334,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         summary = f"The survivor {state}. Whether a new cluster was forced on it is unknown."
         remedy = f"Bring up {marker.survivor}, then abort again."
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
-    if survivor.forced:
+    if survivor.forced and not survivor.was_found_forced:
         return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _finish())]
     reached = reached_hosts(survey)
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.

@@ -103,6 +103,8 @@ class HostFacts:
     """The marker of the last finished restore whose cluster this host was a member of."""
     matches_snapshot: bool | None = None
     """Its database has a record in common with the snapshot to restore; None if they were not compared."""
+    is_discarded: bool = False
+    """Its data belongs to a history that the run discards, and has been taken out of these facts."""
     has_v2_data: bool = False
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
     may_start: bool = False
@@ -230,6 +232,12 @@ class HostFacts:
         return tuple(
             p for p in self.processes if p.forced and (not self.marker or (p.forced_by_flag and not uses_flag))
         )
+
+    @property
+    def was_found_forced(self) -> bool:
+        """The current recovery found the operator's own `--force-new-cluster` here, and has not forced etcd itself."""
+        repairs = self.marker.repairs if self.marker and not self.forced_by_marker else ()
+        return any(work.name == marker.UNFORCE_REPAIR and self.name in work.hosts for work in repairs)
 
     @property
     def fenced(self) -> bool:

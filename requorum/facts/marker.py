@@ -160,6 +160,10 @@ class DatabaseBump:
     """The amount by which the revision is raised."""
 
 
+UNFORCE_REPAIR = "unforce"
+"""The name of the repair that removes the operator's own `--force-new-cluster`."""
+
+
 @dataclass(frozen=True, slots=True)
 class RepairWork:
     """A repair that is part of a recovery. The field names are JSON keys."""

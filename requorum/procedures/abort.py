@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from requorum.audit.terms import Terms
+from requorum.diagnosis.hazards.histories import without_discarded
 from requorum.diagnosis.hazards.other_cluster import without_other_cluster
 from requorum.diagnosis.rollback import RollbackPlan, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -25,7 +26,7 @@ class AbortProcedure(Procedure):
         if not self.applies():
             return found
         run = self.run
-        survey = without_other_cluster(run.inventory, run.survey)
+        survey = without_other_cluster(run.inventory, without_discarded(run.survey, found.discarded))
         return replace(found, rollback=plan_rollback(run.inventory, survey, run.client_hosts))
 
     def applies(self) -> bool:

@@ -122,6 +122,8 @@ class Diagnosis:
     """Those of `others` that have bootstrapped another cluster, which may be discarded."""
     other_cluster_contents: tuple[str, ...] = ()
     """What that cluster contains. The numbers change while clients write to it."""
+    discarded: tuple[str, ...] = ()
+    """The hosts that still have a history which the run discards. They are treated like `other_cluster`."""
     rejoined: tuple[str, ...] = ()
     """Those of `others` that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
     is_survivor_exposed: bool = False

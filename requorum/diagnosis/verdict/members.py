@@ -279,7 +279,7 @@ def classify_quorum(hosts: Hosts) -> Quorum:
             return _unreached_state(member, host, hosts)
         if hosts.states[host] is HostState.HEALTHY:
             return MemberState.HEALTHY
-        if not member.client_urls:
+        if not member.client_urls and not facts.is_discarded:
             return MemberState.JOINING
         if can_follow(facts, member, listed, written=is_written):
             is_unfinished = (has_marker or facts.unit.fenced) and not (is_repair and is_to_start(facts))

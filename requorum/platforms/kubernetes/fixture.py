@@ -68,7 +68,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     def to_stop(self) -> list[str]:
         """The hosts whose components may have cached lost objects, or are about to lose their member."""
         found, reached = self._cluster.diagnosis, self._cluster.reached
-        if self._cluster.is_replaced or any(facts.forced for facts in reached if facts.name == found.survivor):
+        is_forced = any(facts.forced for facts in reached if facts.name == found.survivor)
+        if self._cluster.is_replaced or is_forced or found.discarded:
             return list(self.hosts)
         was_replaced = bool(found.stale_members) or any(facts.forced_by or facts.restored_by for facts in reached)
         return [
