@@ -183,6 +183,13 @@ def restart_with_quota(host: Host, cluster: Cluster, members: Iterable[str], *, 
 
     with precondition("every other member is healthy, so this one can restart", after=after, otherwise=PEER_ADVICE):
         wait_for(lambda: unhealthy(cluster, peers), [], timeout=60)
+    with precondition(
+        "the other members are a quorum, if the cluster is large enough for that",
+        after=after,
+        otherwise="Bring the missing members up, or declare their hosts lost with --lost HOST. Then rerun.",
+    ):
+        listed = host.etcd.members
+        assert len(peers) >= min(listed.quorum, len(listed.voters) - 1), f"{len(peers) + 1} members are running."
     with action(
         "restart etcd with the new quota-backend-bytes, unless it has that quota",
         otherwise=host.etcd.log_advice,
