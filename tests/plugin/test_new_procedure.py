@@ -23,6 +23,7 @@ from requorum.procedures.repair import Repair
 class ClearAlarm(Repair):
     name, title = "alarm", "Clear the alarm"
     no_return, no_return_step = "clearing the alarm", "test_clear"
+    steps_file = "test_alarm.py"
     corrects = ("quota-too-small",)
 
     def find(self):
@@ -93,6 +94,7 @@ def test_write_marker(etcd, cluster):
 
 FAKE_HOSTS = """
 from alarm import ClearAlarm
+from requorum import bundle
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.facts import marker
 from requorum.procedures import registry
@@ -100,6 +102,7 @@ from requorum.remote import Remote, Result
 from tests.unit import builders
 
 registry.REPAIRS.append(ClearAlarm)
+bundle.ROOT = HERE
 
 
 def fake_host(number):
@@ -176,6 +179,22 @@ def test_past_its_point_of_no_return_a_repair_is_resumed_from_the_marker(project
     project.run("--abort", verdict="healthy").assert_output(6, "[abort-too-late]", "clearing the alarm, has passed")
     project.run(verdict="healthy", full="2").assert_output(0, f"Repair: {name(1)}, {name(2)}.", "REPAIRED")
     assert json.loads(marker.read_text())["repairs"] == [{**begun, "hosts": [name(1), name(2)]}]
+
+
+def test_a_runbook_without_the_steps_neither_begins_nor_resumes_the_repair(project: Project) -> None:
+    project.run(verdict="healthy", full="1", **{f"32 {name(1)}": "cut before"}).assert_output(2)
+    (project.folder / "runbook/test_alarm.py").unlink()
+    project.run(verdict="healthy", full="1").assert_output(6, "[repair-unknown]", "test_alarm.py")
+    for marker in project.folder.glob("marker *"):
+        marker.unlink()
+    project.run(verdict="healthy", full="1").assert_output(6, "[alarm-nospace]")
+    assert project.applied == [f"31 {name(1)}"]
+
+
+def test_flags_are_checked_and_recorded(project: Project) -> None:
+    project.run("--lost", "etcd-1", verdict="lost").assert_output(4, f"Did you mean {name(1)}?")
+    project.run("--plan", "--survivor", name(0), verdict="lost", full="0").assert_output(0, "Decided: `--survivor")
+    assert json.loads(newest(project, "plan.json"))["basis"]["decisions"] == [f"--survivor {name(0)}"]
 
 
 def test_an_abort_undoes_only_what_was_begun(project: Project) -> None:

@@ -306,7 +306,7 @@ def test_named_survivor_with_less_data_is_refused() -> None:
 def test_named_survivor_without_data_is_refused() -> None:
     found = diagnose(*five_with(with_data(0), with_data(1), survivor=2))
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert f"one of: {', '.join(names(0, 1))}" in advice(found)
+    assert f"The candidates are: {', '.join(names(0, 1))}" in advice(found)
 
 
 def test_learner_is_never_the_survivor() -> None:
