@@ -32,9 +32,7 @@ _SSH_EXAMPLES = {
 _HOSTS = """\
 etcd:
   # Every current, former and future member, including dead ones. Omitting a host does not declare it lost.
-  # An unreachable host may still be running, with newer data. If you know that it is gone, add `lost: true`:
-  #
-  #   etcd-9.example.com: {address: 192.0.2.19, lost: true}
+  # An unreachable host may still be running, with newer data. If you know that it is gone, recover with `--lost HOST`.
   hosts:"""
 
 _SURVIVOR = """
