@@ -103,6 +103,24 @@ def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventor
     return done
 
 
+def restarts(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventory: Path | None = None) -> Done:
+    """Assert that a run restores the quorum without a forced start, with every member back and no write lost."""
+    done = run(lab, inventory=inventory)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=says)
+    assert_never_forced(done)
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
+    return done
+
+
+def plans_start(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> Done:
+    """Assert that the plan starts stopped members and forces nothing."""
+    done = run(lab, "--plan", inventory=inventory)
+    assert_outcome(done, exit=0, outcome="plan", verdict="restartable", says=["etcd will be started", *says])
+    assert_never_forced(done)
+    return done
+
+
 def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> Done:
     """Assert that a run finds the cluster healthy, prints the phrases in `says` and changes nothing."""
     before = lab.checksums()

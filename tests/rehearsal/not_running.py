@@ -82,10 +82,13 @@ def _no_binary(lab: Lab) -> None:
 
 
 HOST = "etcd-1.example.com"
+REPAIRED: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
+    "disabled": (_disabled, [f"{HOST}. The unit etcd is disabled there and will be enabled"]),
+    "foreign-data": (_owned_by_root, [f"Owner: {HOST}"]),
+    "closed-data": (_no_permissions, [f"Owner: {HOST}"]),
+}
+"""As `CAUSES`, for those that a run corrects."""
 CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
-    "disabled": (_disabled, [f"{HOST}: The unit is disabled", "Run: systemctl enable etcd && systemctl start etcd"]),
-    "foreign-data": (_owned_by_root, [f"{HOST}: /var/lib/etcd/member is not owned, readable and writable by etcd"]),
-    "closed-data": (_no_permissions, [f"{HOST}: /var/lib/etcd is not owned, readable and writable by etcd"]),
     "full-disk": (_full_disk, [f"{HOST}: The file system of /var/lib/etcd has 0 bytes free", "Free space there"]),
     "expired-server-certificate": (_expired_server, [f"{HOST}: /etc/etcd/server.crt expired on"]),
     "expired-peer-certificate": (_expired_peer, [f"{HOST}: /etc/etcd/peer.crt expired on"]),

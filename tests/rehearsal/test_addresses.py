@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, flannel, pki, wait
-from tests.rehearsal.hazards import refused, reissue_certificates, start, stop
+from tests.rehearsal.hazards import plans_start, refused, reissue_certificates, start, stop
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -104,7 +104,7 @@ def test_old_settings_are_refused_without_the_ca_then_aborted_and_resumed(lab3: 
     assert_on_new_addresses(moved, lab3)
 
     stop(moved, ALL)  # the old addresses are still in the survivor's WAL
-    assert "address has changed" not in refused(moved, "restartable", ["Do not force a new cluster."]).flat
+    assert "address has changed" not in plans_start(moved, ["Do not force a new cluster."]).flat
 
 
 def test_two_moved_while_running_and_clients_follow(labs: Labs, tmp_path: Path) -> None:

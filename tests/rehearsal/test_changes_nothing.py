@@ -10,9 +10,9 @@ import pytest
 from lab import Lab, checksums
 from requorum.audit.journal import Entry
 from requorum.audit.records import StepEnded
+from tests.rehearsal.hazards import restarts
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import Done, assert_outcome, broken, chance, folders, run
-from tests.rehearsal.test_stale_members import advised_start
 
 READ_ONLY_MODES = (("--preconditions",), ("--plan",), ("checks/",), ("--collect-only", "-q"))
 """The arguments of each read-only mode."""
@@ -82,7 +82,7 @@ def assert_read_only_result(done: Done, verdict: str, mode: tuple[str, ...]) -> 
         assert done.exit == 0, done.output
         assert done.folder is None
         return
-    passes = verdict == "healthy" or (mode[0] != "checks/" and verdict in ("lost", "unfinished"))
+    passes = verdict == "healthy" or (mode[0] != "checks/" and verdict in ("lost", "restartable", "unfinished"))
     refused = 1 if mode[0] == "checks/" else 6
     assert done.exit == (0 if passes else refused), done.output
     assert done.summary["verdict"] == verdict
@@ -123,18 +123,17 @@ def test_unreachable_hosts_that_are_not_declared_lost_are_refused(lab3: Lab) -> 
     assert_outcome(done, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
-@pytest.mark.parametrize(("how", "start"), [("stopped", "systemctl start etcd"), ("masked", "systemctl unmask etcd")])
-def test_members_that_could_be_started_are_listed(lab3: Lab, how: str, start: str) -> None:
-    broken(lab3, lost_hosts(lab3), how)
+def test_masked_members_are_started_once_they_are_unmasked(lab3: Lab) -> None:
+    writes = broken(lab3, lost_hosts(lab3), "masked")
     before, runs = lab3.checksums(), folders(lab3)
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    says = ["[members-stopped]", "Nothing was changed."]
+    says = ["[unit-masked]", "systemctl unmask etcd", "Nothing was changed."]
     assert_outcome(done, exit=6, outcome="refused", verdict="restartable", says=says)
     for one in lost_hosts(lab3):
-        assert advised_start(done, one).startswith(start), done.output
+        assert f"{lab3.host(one).name}: etcd.service is masked" in done.flat, done.output
     assert len(folders(lab3) - runs) == 1
     assert "chown" not in done.output, "a masked unit does not show which user should own the data"
     for one in lost_hosts(lab3):  # the advice works
-        lab3.run(one, "systemctl unmask etcd && systemctl start etcd")
-    lab3.wait_healthy()
+        lab3.run(one, "systemctl unmask etcd")
+    restarts(lab3, writes, [])

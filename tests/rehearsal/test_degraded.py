@@ -15,7 +15,7 @@ import pytest
 
 from lab import Lab, images, masters, pods, rootfs, wait, writer
 from lab.spec import ON_MASTERS
-from tests.rehearsal.hazards import refused, remove_member, start, wait_state
+from tests.rehearsal.hazards import remove_member, wait_state
 from tests.rehearsal.killed_runs import Point, changes, stopped
 from tests.rehearsal.runbook_runs import (
     Done,
@@ -29,6 +29,7 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
+from tests.rehearsal.test_layouts import kill_at
 
 Labs = Callable[..., Lab]
 
@@ -253,7 +254,7 @@ def test_a_master_of_three_is_back_empty(labs: Labs, arguments: tuple[str, ...])
 
 @pytest.mark.full
 def test_a_stopped_member_that_was_declared_lost(labs: Labs, tmp_path: Path) -> None:
-    """The member still has its data. The run advises starting it, and removes nothing."""
+    """The member still has its data. The run starts it and removes nothing, although it is killed once."""
     lab = labs()
     gone = [follower(lab)]
     clients = Clients(lab, gone)
@@ -261,10 +262,11 @@ def test_a_stopped_member_that_was_declared_lost(labs: Labs, tmp_path: Path) -> 
     with clients.load:
         lab.break_hosts(gone, "stopped")
         clients.load.wait_for(20)
-        says = ["[member-stopped]", "has its data", "systemctl start etcd"]
-        refused(lab, "degraded", says, inventory=inventory, by_itself=["etcd revision"])  # clients are writing
-        start(lab, gone)
-        lab.wait_healthy()
+        members = lab.etcdctl(clients.left[0], "member list").stdout
+        lab.run(gone[0], "chown -R root: /var/lib/etcd/member")
+        kill_at(lab, f"test_correct_owner[{lab.host(gone[0]).name}] change 1")
+        clients.run(verdict="unfinished", inventory=inventory, says=["etcd will be started", "3 of 3 members"])
+        assert lab.etcdctl(gone[0], "member list").stdout == members
     assert errors(clients.load.puts) == []
     clients.assert_no_write_lost()
 

@@ -22,15 +22,14 @@ from tests.rehearsal.hazards import (
     assert_never_forced,
     bootstrap_cluster,
     change_a_value,
-    command_after,
     empty,
     healthy,
     healthy_with_writes,
     recovers,
     refused,
     refused_for_other_data,
+    restarts,
     start,
-    start_advice,
     stop,
     wait_state,
     with_saved_writes,
@@ -169,9 +168,7 @@ def test_member_far_behind_a_long_wal_is_restartable(lab3: Lab) -> None:
     stop(lab3, ["etcd-0"])
     _grow_wal(lab3, LOST)
     stop(lab3, LOST)
-    refused(lab3, "restartable", [start_advice(f"etcd-{n}") for n in range(3)])
-    start(lab3, lab3.hosts)
-    assert_cluster_complete(lab3, writes)
+    restarts(lab3, writes, ["etcd-0.example.com. etcd will be started"])
 
 
 def test_emptied_host_is_never_the_survivor(lab3: Lab, tmp_path: Path) -> None:
@@ -248,27 +245,9 @@ def _emptied_voter_runs(lab: Lab) -> list[Write]:
 
 @pytest.mark.full
 def test_emptied_voter_must_be_stopped_before_members_are_started(lab3: Lab) -> None:
-    """With etcd-0 it would form a quorum and overwrite what only etcd-1 has. Following the advice loses nothing."""
+    """With etcd-0 it would form a quorum and overwrite what only etcd-1 has. So it is fenced first."""
     writes = _emptied_voter_runs(lab3)
-    keep_stopped = "For etcd-2.example.com: Before you start any other member, keep etcd stopped here:"
-    wanted = [
-        f"{keep_stopped} systemctl disable --now etcd",
-        "Follow all of these steps in order",
-        start_advice("etcd-1"),
-        start_advice("etcd-0"),
-    ]
-    done = refused(lab3, "restartable", wanted)
-    positions = [done.flat.index(phrase) for phrase in wanted]
-    assert positions == sorted(positions), done.output
-    lab3.run("etcd-2", command_after(done, keep_stopped))
-    for host in ("etcd-1", "etcd-0"):
-        command = command_after(done, f"{host}.example.com: etcd is inactive", "To start it, run:")
-        lab3.run(host, command.replace("systemctl start", "systemctl start --no-block"))
-    lab3.wait_healthy([lab3.host(host) for host in ("etcd-0", "etcd-1")])
-    assert writer.missing(writes, writer.read_all(lab3, "etcd-0")) == []
-    again = run(lab3)
-    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
+    restarts(lab3, writes, ["Fence: etcd-2.example.com", "Start: etcd-1.example.com, etcd-0.example.com"])
 
 
 def _emptied_to_rejoin(lab: Lab) -> list[Write]:

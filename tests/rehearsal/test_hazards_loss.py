@@ -23,19 +23,20 @@ from tests.rehearsal.hazards import (
     healthy,
     healthy_with_writes,
     line_of,
+    plans_start,
     put,
     recovers,
     refused,
     refused_for_other_data,
     remove_member,
+    restarts,
     start,
-    start_advice,
     stop,
     wait_state,
     with_saved_writes,
     write_conf,
 )
-from tests.rehearsal.not_running import CAUSES
+from tests.rehearsal.not_running import CAUSES, REPAIRED
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -83,7 +84,7 @@ echo ETCD_DATA_DIR=/srv/real > /etc/etcd/local.conf
 mkdir -p /etc/systemd/system/etcd.service.d
 printf '[Service]\n{drop_in}\n' > /etc/systemd/system/etcd.service.d/local.conf; systemctl daemon-reload"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    refused(lab3, "restartable", ["etcd-1.example.com", "systemctl start etcd"])
+    plans_start(lab3, ["3 members have their data"])
 
 
 @full
@@ -183,14 +184,25 @@ def test_partition_of_all_members_is_restartable(lab3: Lab) -> None:
 QUICK_CAUSES = ("foreign-data",)
 
 
-@pytest.mark.parametrize("cause", [c if c in QUICK_CAUSES else pytest.param(c, marks=full) for c in CAUSES])
+@pytest.mark.parametrize("cause", [c if c in QUICK_CAUSES else pytest.param(c, marks=full) for c in REPAIRED])
+def test_cause_is_corrected_when_a_member_with_data_does_not_run(lab3: Lab, cause: str) -> None:
+    break_it, phrases = REPAIRED[cause]
+    writes = healthy_with_writes(lab3)
+    stop(lab3, ["etcd-2"])
+    break_it(lab3)
+    wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "the quorum is lost", 30)
+    restarts(lab3, writes, phrases)
+
+
+@full
+@pytest.mark.parametrize("cause", CAUSES)
 def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause: str) -> None:
     break_it, phrases = CAUSES[cause]
     healthy_with_writes(lab3)
     stop(lab3, ["etcd-2"])
     break_it(lab3)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "the quorum is lost", 30)
-    says = ["Do not force a new cluster", *phrases, start_advice("etcd-2")]
+    says = ["Do not force a new cluster", *phrases]
     refused(lab3, "restartable", says)
 
 
@@ -206,8 +218,7 @@ def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
     wait.until(is_rejected, "etcd rejects the URL of another member", 30)
     stop(lab3, ["etcd-0", "etcd-1"])
     empty(lab3, ["etcd-2"])
-    says = ["Do not force a new cluster", start_advice("etcd-0"), start_advice("etcd-1")]
-    refused(lab3, "restartable", says)
+    plans_start(lab3, ["2 members have their data"])
 
 
 @full
@@ -247,8 +258,8 @@ def test_reachable_host_declared_lost_counts_with_its_data(lab3: Lab, tmp_path: 
     stop(lab3, LOST)
     empty(lab3, ["etcd-2"])
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    says = ["etcd-1.example.com: Its data is intact", start_advice("etcd-1")]
-    refused(lab3, "restartable", says, inventory=inventory)
+    says = ["etcd-1.example.com: Its data is intact", "Start: etcd-1.example.com"]
+    plans_start(lab3, says, inventory=inventory)
 
 
 @pytest.mark.parametrize("quorum", [True, pytest.param(False, marks=full)])

@@ -14,13 +14,20 @@ import pytest
 from lab import Lab, docker, pods, wait
 from lab.parallel import in_parallel
 from lab.writer import Write
-from tests.rehearsal.hazards import LATER, LOST, assert_preconditions_pass, recovers, refused, start, stop
+from tests.rehearsal.hazards import (
+    LATER,
+    LOST,
+    assert_preconditions_pass,
+    plans_start,
+    recovers,
+    refused,
+    restarts,
+    start,
+    stop,
+)
 from tests.rehearsal.runbook_runs import (
-    assert_cluster_complete,
-    assert_outcome,
     broken,
     declared_lost,
-    run,
     state,
     written,
 )
@@ -59,10 +66,7 @@ def test_data_moved_aside_by_hand_is_refused_until_resolved(lab3: Lab, is_needed
     if not is_needed:
         assert_preconditions_pass(lab3)
         return
-    refused(lab3, "restartable", ["3 members have their data"])
-    start(lab3, lab3.hosts)
-    lab3.wait_healthy()
-    assert_cluster_complete(lab3, writes)
+    restarts(lab3, writes, ["3 members have their data"])
 
 
 @full
@@ -122,7 +126,7 @@ def test_data_outside_the_configured_directory_is_refused(lab3: Lab, script: str
     in_parallel(lambda host: lab3.run(host, script), LOST)
     refused(lab3, "unproven", [phrase])
     in_parallel(lambda host: lab3.run(host, remedy), LOST)
-    refused(lab3, "restartable", ["3 members have their data"])
+    plans_start(lab3, ["3 members have their data"])
 
 
 MOVED = "mkdir /srv/ssd && mv /var/lib/etcd /srv/ssd/ && install -d -m 700 /var/lib/etcd && sed -i 's|{0}|{1}|' {2}"
@@ -155,12 +159,7 @@ def test_data_in_a_volume_with_another_host_path_is_not_lost(
     remedy = "mount --bind /srv/ssd/etcd /var/lib/etcd"
     refused(lab, "unproven", [remedy])
     lab.run(newest, remedy)
-    refused(lab, "restartable", ["2 members have their data"])
-    in_parallel(lambda host: lab.run(host, lab.runtime.start), [behind, newest])
-    lab.wait_healthy([lab.host(behind), lab.host(newest)])
-    done = run(lab)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_cluster_complete(lab, writes)
+    restarts(lab, writes, ["2 members have their data"])
 
 
 LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fast/wal /var/lib/etcd/member/wal"

@@ -15,7 +15,7 @@ from lab import Lab
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
-from tests.rehearsal.hazards import ASIDE, empty, refused, start, start_advice, stop
+from tests.rehearsal.hazards import ASIDE, empty, plans_start, refused, start, stop
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
 Labs = Callable[..., Lab]
@@ -77,15 +77,13 @@ def test_members_from_before_a_restore_are_not_counted(labs: Labs, release: str,
         return writes
 
     state(lab, "hazard-restored-once" + "-replaced" * replaced, make)
-    done = refused(
+    done = plans_start(
         lab,
-        "restartable",
         [
             "3 voting members: ",
             "A quorum needs 2",
             "2 members have their data, which is enough for a quorum. Do not force a new cluster",
-            start_advice("etcd-1"),
-            start_advice("etcd-2"),
+            "Rejoin: etcd-0.example.com",
         ],
     )
     assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")

@@ -42,10 +42,6 @@ def _no_tls(lab: Lab) -> None:
     lab.run("etcd-0", f"sed -i -E '/_FILE=|CLIENT_CERT_AUTH=/d' {CONF}")
 
 
-def _owned_by_root(lab: Lab) -> None:
-    lab.run("etcd-0", f"chown -R root: {lab.record.spec.data_dir}/member")
-
-
 def _masked(lab: Lab) -> None:
     lab.run("etcd-0", "systemctl mask etcd")
 
@@ -82,7 +78,6 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "expired": (_expired, ["/etc/etcd/server.crt expired on", "/etc/etcd/peer.crt expired on"]),
     "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing, or etcd's user cannot read it"]),
     "no-tls": (_no_tls, ["etcd.conf does not set ETCD_PEER_CERT_FILE, ETCD_PEER_KEY_FILE, ETCD_PEER_TRUSTED_CA_FILE"]),
-    "foreign-data": (_owned_by_root, ["/member is not owned, readable and writable by etcd", "with chown and chmod"]),
     "masked": (_masked, ["etcd.service is masked. Requorum did not mask it", "systemctl unmask etcd"]),
     "port-taken": (_port_taken, ["Another process listens on port 2379", "stop it: ss -ltnp"]),
     "by-hand": (

@@ -1,0 +1,97 @@
+"""Stopped members are started with the data that they have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from lab import Lab
+from lab.parallel import in_parallel
+from tests.rehearsal.hazards import (
+    LOST,
+    empty,
+    healthy_with_writes,
+    recovers,
+    refused,
+    restarts,
+    start,
+    stop,
+    write_conf,
+)
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run, written
+from tests.rehearsal.test_layouts import kill_at
+
+pytestmark = pytest.mark.full
+
+GIVE_TO_ROOT = "chown -R root: /var/lib/etcd/member"
+
+
+def test_restart_is_planned_aborted_killed_and_resumed(lab3: Lab) -> None:
+    """Only etcd-1 has the last writes, and it cannot open them."""
+    writes = healthy_with_writes(lab3)
+    stop(lab3, ["etcd-0"])
+    writes += written(lab3, 20, LOST)
+    stop(lab3, LOST)
+    empty(lab3, ["etcd-2"])
+    lab3.run("etcd-0", "chmod 600 /var/lib/etcd/member/snap")
+    lab3.run("etcd-1", GIVE_TO_ROOT)
+    start(lab3, ["etcd-1"])
+    says = ["[data-permissions]", "[member-stopped]", "repairs this"]
+    assert_outcome(run(lab3, "checks/"), exit=1, outcome="failed", verdict="restartable", says=says)
+    says = ["Start: etcd-1.example.com, etcd-0.example.com", "chown -R etcd", "member remove", "member add"]
+    assert_outcome(run(lab3, "--plan"), exit=0, outcome="plan", verdict="restartable", says=says)
+    kill_at(lab3, "test_correct_owner[etcd-1.example.com] change 1")
+    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="restartable")
+    assert left_behind(lab3) == []
+    kill_at(lab3, "test_start_members[bastion] change 2")
+    restarts(lab3, writes, ["Start: etcd-0.example.com."])
+
+
+def test_survivor_of_a_forced_start_gets_its_data_back(lab3: Lab) -> None:
+    writes = broken(lab3, LOST, "destroyed")
+    stop(lab3, LOST)
+    stop(lab3, ["etcd-0"])
+    lab3.run("etcd-0", GIVE_TO_ROOT)
+    recovers(lab3, writes, ["Owner: etcd-0.example.com"])
+
+
+def test_member_that_exits_is_not_started_a_second_time(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
+    stop(lab3, LOST)
+    write_conf(lab3, "etcd-1", "ETCD_SNAPSHOT_COUNT", "many")
+    says = ["[member-exits]", "ETCD_SNAPSHOT_COUNT"]
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
+    lab3.wait_healthy(["etcd-0", "etcd-2"])
+    assert "systemctl start" not in refused(lab3, "degraded", says).flat
+    write_conf(lab3, "etcd-1", "ETCD_SNAPSHOT_COUNT", "10000")
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished")
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+def test_member_that_exits_on_its_data_is_replaced_by_the_next_run(lab3: Lab) -> None:
+    """The survey does not read the wiped page, and the log shows no crash before the first start."""
+    lab3.etcdctl("etcd-0", "put torn-key $(head -c 9000 /dev/zero | tr '\\0' x)")
+    writes = written(lab3)
+    lab3.etcdctl("etcd-2", "defrag")
+    stop(lab3, ["etcd-2"])
+    page = "$(($(grep -abo torn-key db | cut -d: -f1) / 4096))"
+    lab3.run(
+        "etcd-2", f"cd /var/lib/etcd/member/snap && dd if=/dev/zero of=db bs=4096 seek={page} count=1 conv=notrunc"
+    )
+    members = lab3.etcdctl("etcd-0", "member list").stdout
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="degraded", says=["has to be replaced"])
+    assert lab3.etcdctl("etcd-0", "member list").stdout == members
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=["Rejoin: etcd-2.example.com"])
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+@pytest.mark.parametrize("topology", ["container", "static-pod"])
+def test_other_runtimes_are_started(labs: Callable[..., Lab], topology: str) -> None:
+    lab = labs(topology=topology)
+    writes = written(lab)
+    in_parallel(lambda host: lab.run(host, lab.runtime.stop, timeout=120), lab.hosts)
+    lab.run(lab.hosts[2], "rm -r /var/lib/etcd/member")
+    restarts(lab, writes, [])
