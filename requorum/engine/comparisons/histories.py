@@ -1,0 +1,115 @@
+"""Find out what one history lacks of another. Changes nothing.
+
+A survivor lacks nothing if it had the other history's keys and values at that history's last revision, or has them now.
+A member with quorum is asked. For any other, the database is fetched and the rest of its WAL is applied to a model.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Mapping
+from contextlib import suppress
+
+from requorum.diagnosis.hazards.histories import KEYS_SHOWN, Shortfall, ends_before_force
+from requorum.engine.bump import has_v2_data
+from requorum.engine.comparisons.hashes import COMPACTED, page_bounds
+from requorum.engine.comparisons.keys import served_keys
+from requorum.engine.survey.authentication import is_auth_enabled
+from requorum.engine.survey.member_data import stored_digests
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.etcd.storage.key_digests import KeyDigests, digest
+from requorum.facts.database import read_database
+from requorum.facts.host import HostFacts
+from requorum.facts.shell import PROBE
+from requorum.remote import Remote
+
+_NAME_BYTES = 120
+_ATTEMPTS = 5
+
+
+class HistoryComparison:
+    """Compares the hosts' data. A state is read once for as long as the same facts are given."""
+
+    def __init__(self, remotes: Mapping[str, Remote]) -> None:
+        self._remotes = remotes
+        self._facts: dict[str, HostFacts] = {}
+        self._found: dict[tuple[str, str], Shortfall] = {}
+        self._read: dict[tuple[str, int], KeyDigests | None] = {}
+
+    def close(self) -> None:
+        """Forget what was read."""
+        self._facts.clear()
+        self._found.clear()
+        self._read.clear()
+
+    def shortfall(self, survivor: HostFacts, other: HostFacts) -> Shortfall:
+        """Return what `survivor` lacks of the data of `other`. Raises RemoteError if a host stops responding."""
+        if any(self._facts.get(facts.name, facts) is not facts for facts in (survivor, other)):
+            self.close()
+        self._facts |= {survivor.name: survivor, other.name: other}
+        pair = survivor.name, other.name
+        if pair not in self._found:
+            self._found[pair] = self._shortfall(survivor, other)
+        return self._found[pair]
+
+    def _shortfall(self, survivor: HostFacts, other: HostFacts) -> Shortfall:
+        if ends_before_force(other, survivor):
+            return Shortfall()
+        try:
+            return self._compare(survivor, other)
+        except (DataError, UnexpectedOutputError) as error:
+            reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
+            return Shortfall(doubt=f"The data could not be compared: {reason.rstrip('.')}.")
+
+    def _compare(self, survivor: HostFacts, other: HostFacts) -> Shortfall:
+        theirs, now = self._keys(other), self._keys(survivor)
+        if theirs is None or now is None:
+            raise DataError("the surveyed revision has been compacted since")
+        differing = {key for key in theirs.differing(now) if not key.startswith(PROBE.encode())}
+        has_common_key, doubt = not theirs.values.items().isdisjoint(now.values.items()), ""
+        if differing and theirs.revision < now.revision:
+            if then := self._keys(survivor, theirs.revision):
+                differing &= theirs.differing(then)
+            else:
+                doubt = f"{survivor.name} has compacted revision {theirs.revision}, so its later writes count too."
+        first = heapq.nsmallest(KEYS_SHOWN, differing, key=lambda key: (key not in theirs.values, key))
+        names = tuple(repr(key[:_NAME_BYTES])[2:-1] for key in first)
+        return Shortfall(len(differing), names, doubt or self._other_data(survivor, other), has_common_key)
+
+    def _other_data(self, survivor: HostFacts, other: HostFacts) -> str:
+        """Return why data other than v3 keys may be lost; empty if none can be."""
+        if other.enables_v2 and has_v2_data(self._remotes[other.name], other):
+            return "It has v2 keys, which were not compared."
+        return "" if self._users(survivor) == self._users(other) else "Its users or roles differ."
+
+    def _users(self, facts: HostFacts) -> object:
+        remote = self._remotes[facts.name]
+        if facts.api.is_healthy and not is_auth_enabled(remote):
+            return None
+        for _ in range(_ATTEMPTS):
+            with suppress(ConcurrentWriteError):
+                auth = read_database(remote, facts.conf.snap_dir, read_db()).auth
+                # Before 3.5 each member salts a password itself, so the hashes differ within one cluster.
+                return auth and (auth.revision, {name: user.roles for name, user in auth.users.items()}, auth.roles)
+        raise DataError(f"the database of {facts.name} kept changing while its users were read")
+
+    def _keys(self, facts: HostFacts, revision: int = 0) -> KeyDigests | None:
+        """Return a host's keys at a revision, by default its last; None if that has been compacted."""
+        if (facts.name, revision) not in self._read:
+            self._read[facts.name, revision] = self._read_keys(facts, revision)
+        return self._read[facts.name, revision]
+
+    def _read_keys(self, facts: HostFacts, revision: int) -> KeyDigests | None:
+        remote = self._remotes[facts.name]
+        if not facts.api.is_healthy or facts.api.status is None:
+            return stored_digests(remote, facts, revision)
+        revision = revision or facts.api.status.revision
+        try:
+            keys = served_keys(remote, page_bounds(remote, facts), revision)
+            return KeyDigests(revision, {one.key: digest(one.value) for one in keys})
+        except UnexpectedOutputError as error:
+            if COMPACTED in error.found:
+                return None
+            raise
