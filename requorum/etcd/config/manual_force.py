@@ -19,9 +19,10 @@ _FORMS = tuple(
         rf"^[ \t]*{_WORD}[ \t]*\\\r?\n",  # a line in the middle of a continued command
         rf"[ \t]*\\\r?\n[ \t]*{_WORD}(?=[ \t]*\r?$)",  # its last line
         rf"^[ \t]*(?:export[ \t]+|(?:Default)?Environment=|-[ \t]+)?{_WORD},?{_END}",
+        rf",\s*{_KEY}(?=\s*[,}}])",  # in JSON
         rf"^[ \t]*{_KEY}{_END}",
         rf"""^[ \t]*- name: ["']?ETCD_FORCE_NEW_CLUSTER["']?{_END}[ \t]*value: {_YES}{_END}""",
-        rf",\s*(?:{_KEY}|{_WORD})",  # in JSON, or in YAML's flow style
+        rf",\s*{_WORD}",  # in a flow-style list
         rf"{_KEY},\s*",
         rf"[ \t]+{_WORD}",
         rf"""(?<=[="']){_WORD}[ \t]*""",  # the first word of a value
