@@ -48,6 +48,7 @@ from requorum.diagnosis.preflight.hosts import (
     host_binary_note,
     unknown_version_notes,
 )
+from requorum.diagnosis.preflight.renewal import needs_restart
 from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.diagnosis.preflight.stopped import is_stopped
@@ -121,6 +122,7 @@ from requorum.plugin.steps.step import (
 )
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until, wait_until_writable
 from requorum.problems import Problem
+from requorum.procedures.certificates import CertificateRepair, unresponsive_members
 from requorum.procedures.registry import uncorrected
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import with_wrong_owner
@@ -142,6 +144,7 @@ __all__ = [
     "AnsibleGroup",
     "Authority",
     "BumpCheck",
+    "CertificateRepair",
     "Change",
     "ClientBaselines",
     "ClientHost",
@@ -225,6 +228,7 @@ __all__ = [
     "is_stopped",
     "liveness_probe",
     "needs_lost_quorum",
+    "needs_restart",
     "nospace_note",
     "nospace_remedy",
     "not_compared_note",
@@ -257,6 +261,7 @@ __all__ = [
     "uncorrected",
     "unhealthy_peers",
     "unknown_version_notes",
+    "unresponsive_members",
     "upgrade_notes",
     "verified_revision",
     "wait_for",

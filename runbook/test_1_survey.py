@@ -113,7 +113,7 @@ def check_fit_for_role(host: Host, cluster: Cluster) -> Iterator[Problem]:
 
 def check_can_be_member(host: Host, cluster: Cluster, authority: Authority) -> list[Problem]:
     """Return why the host cannot take the survivor's data or, in a restore, the snapshot's."""
-    facts, survivor = host.facts, cluster.survivor.surveyed
+    facts, survivor = host.facts, authority.as_renewed(cluster.survivor)
     certificate_problems, made = authority.problems(host.etcd), authority.kinds(host.etcd)
     if cluster.diagnosis.verdict is Verdict.RESTORE:
         return check_restored_host(cluster, facts, certificate_problems, made=made)

@@ -34,20 +34,16 @@ def test_back_up_ca(host: Host, cluster: Cluster) -> None:
 
 
 @step(39, "Issue the host's certificates", on=Role.NEEDS_CERTIFICATES, when=ACTS, stage="3 remove members")
-def test_issue_certificates(host: Host, cluster: Cluster, authority: Authority) -> None:
+def test_issue_certificates(host: Host, authority: Authority) -> None:
     """Issue certificates for a new host as the installer would. The keys are generated on the host and never leave it."""
     with precondition("etcd is stopped", after=30):
         assert host.etcd.processes == ()
     with action("generate keys and requests, have the CA sign them, and install the certificates") as executor:
-        order, signer = authority.order(host.etcd), authority.signer(host.etcd)
-        executor.apply(operations.certificates.request(host.facts, order))
-        executor.apply(operations.certificates.sign(signer.surveyed, host.etcd.read_facts("issuing"), order))
-        executor.apply(operations.certificates.deliver(host.facts, order, authority.signed(host.etcd)))
-        executor.apply(operations.certificates.install(host.facts, order, cluster.recovery))
+        authority.issue(executor, host.etcd)
     with postcondition("the certificates match the host and their keys, and both the host and the survivor trust them"):
         wait_for(lambda: authority.problems_now(host.etcd), [], timeout=30)
     with postcondition("the new keys are not open to every user"):
-        for _, key, _ in order.files:
+        for _, key, _ in authority.order(host.etcd).files:
             assert not host.file(key).mode & 0o007, f"Every user has access to {key}."
 
 

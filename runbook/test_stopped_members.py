@@ -39,10 +39,14 @@ def stopped_members(roles: Roles) -> set[str]:
 
 @role
 def copied_members(roles: Roles) -> set[str]:
-    """Select the stopped members and, if there is no quorum to save a snapshot, the survivor."""
+    """Select the stopped members and, if there is no quorum to save a snapshot, a survivor that cannot be writing."""
     found = roles.diagnosis
     stopped = {name for name in found.to_start if is_stopped(roles.reached[name])}
-    return stopped | {found.survivor} if found.to_start and found.down else stopped
+    return (
+        stopped | {found.survivor}
+        if found.to_start and found.down and found.survivor not in found.to_start
+        else stopped
+    )
 
 
 @role

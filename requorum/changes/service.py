@@ -335,6 +335,9 @@ def api_from_data(facts: HostFacts, *, alone: bool) -> Api:
     listed = next((m.peer_urls for m in data.members if m.id == own and facts.move), ())  # it keeps its old address
     me = Member(own, facts.conf.name, listed or facts.conf.peer_urls, facts.conf.client_urls, False)
     members = tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in data.members)
+    if data.busy and not data.has_bootstrap_entries:  # The list is in a database that could not be read.
+        others = (Member(0, name, (url,), (), False) for name, url in facts.conf.initial_cluster if name != me.name)
+        members = (me, *others)
     revision = data.db.revision if data.db else 1
     status = Status(cluster, own, facts.machine.etcd_version, own, revision, data.log.term, data.log.commit, 0, False)
     return Api(MemberList(cluster, (me,) if alone else members), status, linear=True, error="")

@@ -68,6 +68,8 @@ class Starter:
         """Return a problem if the new quorum has committed a membership change that the diagnosis did not count on."""
         survivor, found = self._cluster.survivor, self._cluster.diagnosis
         on_disk = [facts.data for facts in self._cluster.reached if facts.name in found.members and facts.data]
+        if any(data.busy for data in on_disk):  # No list could be read, so the plan changes no membership.
+            return []
         newest = max(on_disk, key=lambda data: data.last or (0, 0))
         if {(m.id, m.is_learner) for m in newest.members} == {(m.id, m.is_learner) for m in survivor.members.members}:
             return []

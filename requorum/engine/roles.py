@@ -215,7 +215,7 @@ class Roles:
             Role.RESTORED: restored,
             Role.INCOMING: restored | set(diagnosis.joiners),
             Role.MOVED: final & {n for n, f in reached.items() if f.move and (f.move.settings or f.move.certificates)},
-            Role.NEEDS_CERTIFICATES: ordered,
+            Role.NEEDS_CERTIFICATES: {order.host for order in self.orders if not order.is_renewal},
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
             Role.CA_HOSTS: {name for name, facts in reached.items() if facts.ca.has_key} - affected,
             Role.PODS: pods,

@@ -27,7 +27,7 @@ from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
-from requorum.diagnosis.preflight.certificates import CertificateOrder, certificate_orders
+from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
@@ -370,11 +370,12 @@ class Run:
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:
-        """Return the certificates that must be issued for joining hosts, and for a survivor that has moved."""
+        """Return the certificates that must be issued for joining hosts, for a survivor that has moved, and in a repair."""
         names = names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
         found = self.current_diagnosis
         hosts = dict.fromkeys((found.survivor, *found.joiners, *(found.members if found.restore else ())))
-        return certificate_orders(self.inventory, self.reached, found.survivor, hosts, names)
+        renewed = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
+        return certificate_orders(self.inventory, self.reached, found.survivor, hosts, names, renewed)
 
     @property
     def added(self) -> set[str]:

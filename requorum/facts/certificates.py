@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from requorum import bundle
+from requorum import bundle, invocation
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.ca import certificates_of, is_valid, public_pem
@@ -214,22 +214,21 @@ class Certificates:
             summary = f"{cert.path}{f' or {ca.path}' if ca else ''} is not a PEM certificate: {error}"
             return [Problem("certificate-unreadable", host, summary, "Restore the file.")]
         leaf = chain[0]
-        problems = [] if is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now)]
+        problems = [] if is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now, replacement_advice())]
         problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now) if ca else []
         if key.pem and key.pem.split() != public_pem(leaf).split():
             summary = f"{key.path} is not the key of {cert.path}."
-            problems.append(Problem("certificate-key-mismatch", host, summary, "Install the matching key."))
+            problems.append(Problem("certificate-key-mismatch", host, summary, replacement_advice()))
         if missing := missing_usages(leaf, pair.usages):
             summary = f"The extendedKeyUsage of {cert.path} lacks {', '.join(missing)}."
-            remedy = f"Reissue it with {' and '.join(_USAGES[usage] for usage in pair.usages)}."
-            problems.append(Problem("certificate-usage", host, summary, remedy))
+            problems.append(Problem("certificate-usage", host, summary, replacement_advice()))
         names = names_in(leaf)
         return problems + [
             Problem(
                 "certificate-name-missing",
                 host,
                 f"{cert.path} is not valid for {name}. Its SAN lists {', '.join(sorted(names)) or 'nothing'}.",
-                f"Reissue it with {name} in its SAN.",
+                replacement_advice(),
             )
             for name in (urlsplit(url).hostname or "" for url in urls)
             if not matches_name(name, names)
@@ -286,6 +285,14 @@ def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_
     return problems
 
 
+def replacement_advice() -> str:
+    """Return the remedy for a certificate that a new one would correct."""
+    return (
+        f"{invocation.name('recovery')} replaces it, provided that the CA is valid and its key is on an etcd host. "
+        f"Otherwise see {RENEWAL}."
+    )
+
+
 def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]) -> Problem:
     summary = f"The {pair.urls} URL uses HTTPS, but {conf.path} does not set {', '.join(map(conf.spell, unset))}."
     remedy = f"Add the missing settings to {conf.path}."
@@ -298,12 +305,14 @@ def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]
     return Problem("certificate-setting-missing", host, summary, remedy)
 
 
-def _validity_problem(host: str, subject: str, certificate: x509.Certificate, now: datetime) -> Problem:
+def _validity_problem(
+    host: str, subject: str, certificate: x509.Certificate, now: datetime, if_expired: str
+) -> Problem:
     """Describe a certificate that is not valid at the time `now`."""
     start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     clock = f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
     if now > end:
-        return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", _RENEW)
+        return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", if_expired)
     summary = f"{subject} is not valid before {start:%Y-%m-%d}. {clock}"
     return Problem("certificate-not-yet-valid", host, summary, _CHECK_CLOCK)
 
@@ -329,7 +338,7 @@ def _check_issuer(
         return []
     where, cas = (path, chain[1:]) if valid else (ca_path, issuers)
     invalid = next(ca for ca in cas if not is_valid(ca, now))
-    return [_validity_problem(host, f"The CA in {where}", invalid, now)]
+    return [_validity_problem(host, f"The CA in {where}", invalid, now, _RENEW)]
 
 
 def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:

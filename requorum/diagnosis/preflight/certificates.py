@@ -28,6 +28,7 @@ from requorum.facts.certificates import (
     is_address,
     matches_name,
     names_in,
+    replacement_advice,
     trust_mismatch,
     trusted_by,
 )
@@ -384,5 +385,6 @@ def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
         elif (end := chain[0].not_valid_after_utc) <= now + timedelta(days=days):
             code, verb = ("certificate-expired", "expired") if end < now else ("certificate-expiring", "expires")
             summary = f"{path} {verb} on {end:%Y-%m-%d %H:%M} UTC."
-            problems.append(Problem(code, host.name, summary, f"Renew it:\nkubeadm certs renew {name}"))
+            remedy = replacement_advice() if end < now else f"Renew it:\nkubeadm certs renew {name}"
+            problems.append(Problem(code, host.name, summary, remedy))
     return problems

@@ -150,9 +150,12 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     def obstacles(self, name: str) -> list[Problem]:
         """Return why a host's control plane may not come back or cannot be verified. That does not block a forced start."""
         state = self.surveyed(name)
+        orders = self._run.orders() if state.expired else []
+        issued = tuple(f"{path} " for order in orders if order.host == name for path, _, _ in order.files)
         problems = [
             Problem("kubernetes-certificate-expired", name, f"{expired}. The API server cannot work without it.", RENEW)
             for expired in state.expired
+            if not expired.startswith(issued)
         ]
         problems += [
             Problem(

@@ -1,0 +1,171 @@
+"""The repair that replaces expired or wrong certificates, if a CA that the members trust can sign new ones.
+
+Invariant: a member that is running is not stopped, replaced or forced because it cannot be queried. Its connections
+outlive its certificates, so it may be serving in a quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+
+from requorum.diagnosis.preflight import renewal
+from requorum.diagnosis.preflight.certificates import REPAIR
+from requorum.diagnosis.preflight.signers import host_time
+from requorum.diagnosis.preflight.stopped import is_stopped
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.members import may_join
+from requorum.diagnosis.verdict.restart import NO_LOSS
+from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.facts.certificates import PAIRS
+from requorum.facts.host import HostFacts
+from requorum.problems import Problem
+from requorum.procedures.base import Item
+from requorum.procedures.consequences import about
+from requorum.procedures.repair import Repair
+
+_WRITING = "writing-but-not-responding"
+
+
+class CertificateRepair(Repair):
+    """Issues the certificates. The steps that start members, or those of a recovery, do the rest."""
+
+    name = REPAIR
+    title = "Replace expired or wrong certificates"
+    steps_file = "test_wrong_certificates.py"
+    no_return = "a member's first response with its new certificates"
+    corrects = (
+        "certificate-expired",
+        "certificate-key-mismatch",
+        "certificate-name-missing",
+        "certificate-unreadable",
+        "certificate-untrusted",
+        "certificate-usage",
+    )
+    """`obstacles` reports any such problem that the new certificates would leave."""
+
+    def find(self) -> Collection[str]:
+        """Return the present and future members whose faults a CA can correct. An interrupted join finishes its own."""
+        reached = self.run.reached
+        return [
+            name
+            for name, facts in reached.items()
+            if (facts.has_data or may_join(self.run.inventory, name)) and not renewal.begun_kinds(facts)
+            if renewal.find_faults(facts, reached) and not renewal.check_can_sign(facts, reached)
+        ]
+
+    def disregard_fault(self, survey: Survey) -> Survey:
+        """Count the certificates as correct. Beside a quorum, a database that is being written counts as readable."""
+        work, has_quorum = self._pending(), any(facts.api.is_healthy for facts in self.run.reached.values())
+        changed = dict(survey)
+        for name in work.hosts if work else ():
+            if isinstance(facts := survey[name], HostFacts):
+                data, kinds = facts.data, tuple(renewal.configured_kinds(facts))
+                if has_quorum and data and data.busy and data.log:
+                    data = replace(data, error="", busy=False)
+                changed[name] = replace(facts, data=data, certificates=replace(facts.certificates, renewed=kinds))
+        return changed
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Add the repair, and let the run wait for members that may have a quorum."""
+        if (work := self._pending()) is None:
+            return found
+        if found.problems and all(one.code == _WRITING and one.host in work.hosts for one in found.problems):
+            found = self._diagnose_hidden_quorum(found)
+        found = super().diagnose(found)
+        if found.verdict is not Verdict.RESTARTABLE or not (running := unresponsive_members(found, self.run.reached)):
+            return found
+        # While clients write, each survey finds another WAL the newest. That must not void the confirmation.
+        reached, named = self.run.reached, self.run.inventory.etcd.survivor
+        first = max(running, key=lambda name: (bool(reached[name].own_marker), name == named))
+        # A host that is neither a member nor fenced must not become able to connect.
+        own = replace(work, hosts=tuple(n for n in work.hosts if n in (*found.members, *found.others, *found.joiners)))
+        return replace(
+            found,
+            survivor=first if found.survivor in running else found.survivor,
+            to_start=tuple(dict.fromkeys((*running, *found.to_start))),
+            settling=found.settling and not set(found.members) <= set(self.find()),
+            repairs=(*found.repairs[:-1], own),
+        )
+
+    def _diagnose_hidden_quorum(self, found: Diagnosis) -> Diagnosis:
+        """Return a diagnosis that only replaces the running members' certificates, and changes no membership.
+
+        Their writes show that they have a quorum, but also keep the survey from reading their member list.
+        """
+        reached, hosts = self.run.reached, self.run.inventory.host_names
+        running = {n: f.data for n, f in reached.items() if f.processes and f.data and not f.data.unwritten}
+        is_one_cluster = len({data.cluster_id for data in running.values()} - {None}) == 1
+        if not is_one_cluster or any(f.forced or (f.marker and f.marker.forces) for f in reached.values()):
+            return found
+        members = tuple(running)
+        return replace(
+            found,
+            verdict=Verdict.RESTARTABLE,
+            proof=("No member accepts a new connection, but etcd keeps writing, so the cluster has quorum.",),
+            survivor=members[0],
+            loss=NO_LOSS,
+            members=members,
+            to_start=members,
+            missing=tuple(name for name in hosts if name not in members),
+            down=True,
+            may_continue=True,
+            problems=(),
+            advice=(),
+        )
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """If certificates are a reason to refuse, also say why they cannot be issued again."""
+        found, reached = super().conclude(found), self.run.reached
+        blamed = [one.host for one in found.problems if one.code in (*self.corrects, _WRITING) and one.host in reached]
+        return found.refused(problem for name in blamed for problem in renewal.check_can_sign(reached[name], reached))
+
+    def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
+        """Yield why the certificates cannot be issued, and what would still be wrong with them."""
+        reached = self.run.reached
+        yield from (problem for order in self.run.orders() if order.is_renewal for problem in order.problems)
+        for facts in (reached[name] for name in self.work.hosts):
+            kinds = renewal.kinds_to_replace(facts, reached).union(facts.move.certificates if facts.move else ())
+            kinds.update(kind for order in self.run.orders() if order.host == facts.name for kind in order.kinds)
+            yield from facts.certificates.problems(
+                facts.conf, host_time(facts), but=kinds & set(PAIRS), host=facts.name
+            )
+
+    def findings(self) -> Iterator[Problem]:
+        """Yield each faulty certificate."""
+        reached = self.run.reached
+        for name in (name for name in self.work.hosts if name in reached):
+            yield from (Problem(one.code, name, one.summary) for one in renewal.find_faults(reached[name], reached))
+
+    def describe(self) -> str:
+        """Return what happens on each host."""
+        return "Expired or wrong certificates will be replaced. The new ones keep the names that are right."
+
+    def consequences(self) -> Iterator[Item]:
+        """Yield the faults, and which running members are restarted."""
+        yield from super().consequences()
+        faults = list(self.findings())
+        for name in dict.fromkeys(fault.host for fault in faults):
+            yield "Fault", f"{name}. {' '.join(fault.summary for fault in faults if fault.host == name)}"
+        running = unresponsive_members(self.run.current_diagnosis, self.run.reached)
+        restarted = [name for name in running if renewal.needs_restart(self.run.reached[name])]
+        left = [name for name in running if name not in restarted]
+        yield from about(left, "Running", "etcd will read the new certificates without a restart.")
+        yield from about(
+            restarted, "Restart", "etcd cannot see new files there, so it will restart, one host at a time."
+        )
+
+    def is_past_no_return(self) -> bool:
+        """Return whether a member serves, or has served, with new certificates. The old ones would take it down again."""
+        reached = self.run.reached
+        return any(
+            (facts.api.is_healthy or not facts.issuing.there) and not renewal.kinds_to_replace(facts, reached)
+            for name, facts in reached.items()
+            if name in self.work.hosts
+        )
+
+
+def unresponsive_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+    """Return the members that are running, and are expected to respond once they have their new certificates."""
+    hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
+    return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]

@@ -1,0 +1,70 @@
+"""Replace expired or wrong certificates on any member, with or without quorum."""
+
+from __future__ import annotations
+
+from requorum.api import (
+    FROM_SURVIVOR,
+    QUORUM,
+    Authority,
+    CertificateRepair,
+    Cluster,
+    Host,
+    Roles,
+    action,
+    needs_restart,
+    operations,
+    postcondition,
+    precondition,
+    read_revision,
+    record_snapshot,
+    role,
+    save_snapshot,
+    step,
+    unresponsive_members,
+    wait_for,
+    wait_until,
+)
+
+
+@role
+def old_files_in_use(roles: Roles) -> set[str]:
+    """Select the running members that cannot see new certificate files."""
+    return {name for name in unresponsive_members(roles.diagnosis, roles.reached) if needs_restart(roles.reached[name])}
+
+
+@role
+def unresponsive_survivor(roles: Roles) -> set[str]:
+    """Select the survivor if it was running, but could not be queried."""
+    return {roles.diagnosis.survivor} & set(unresponsive_members(roles.diagnosis, roles.reached))
+
+
+@step(30.55, "Replace the faulty certificates", on=CertificateRepair.role(), when=FROM_SURVIVOR)
+def test_replace_certificates(host: Host, cluster: Cluster, authority: Authority) -> None:
+    """A running etcd reads the new files at its next connection. So an emptied or removed member must be fenced by now."""
+    with precondition("every host that leaves the cluster is fenced", after=30):
+        assert cluster.unfenced() == []
+    with action("generate keys and requests, have the CA sign them, and install the certificates") as executor:
+        if authority.is_renewing(host.etcd):  # An interrupted run may have installed them.
+            authority.issue(executor, host.etcd)
+    with postcondition("the certificates are valid, and match the host and their keys"):
+        wait_for(lambda: authority.faults_now(host.etcd), [], timeout=30)
+
+
+@step(30.56, "Restart etcd with the new certificates", on=old_files_in_use, when=QUORUM)
+def test_restart_with_certificates(host: Host, cluster: Cluster) -> None:
+    """etcd keeps seeing a file that is mounted by itself, or that systemd has copied as a credential."""
+    with action("restart etcd", otherwise=host.etcd.log_advice) as executor:
+        executor.apply([*operations.etcd.stop(host.facts), *operations.etcd.start_without_quorum(host.facts)])
+    if not cluster.diagnosis.down:
+        with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+            wait_until(host.etcd.is_healthy, timeout=60)
+
+
+@step(30.85, "Save a snapshot now that etcd responds", on=unresponsive_survivor, when=QUORUM)
+def test_save_late_snapshot(host: Host, cluster: Cluster) -> None:
+    """No snapshot could be requested earlier, and a database in use cannot be copied. No data has been changed so far."""
+    with action("save a snapshot and have it fetched") as executor:
+        save_snapshot(executor, host.etcd, cluster, "before")
+    with postcondition("the snapshot is readable"):
+        revision = read_revision(host, cluster, cluster.backup.snapshot("before", host.facts) / "snapshot.db")
+        record_snapshot(host.etcd, cluster, "before", revision)

@@ -1,0 +1,148 @@
+"""Expired or wrong certificates are replaced: beside a quorum, in one that cannot be queried, and without one."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
+
+from lab import Lab, wait
+from lab.writer import Write, Writer
+from requorum.facts.certificates import names_in
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import reissue_certificates, stop
+from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
+from tests.rehearsal.sabotage import sabotaged
+
+pytestmark = pytest.mark.full
+
+ALL = ("etcd-0", "etcd-1", "etcd-2")
+PAST = timedelta(days=-1)
+INSTALLED = 7
+"""The number of the change that installs two certificates, after their requests, signatures and deliveries."""
+
+
+@contextmanager
+def writing(lab: Lab, path: Path, hosts: Sequence[str]) -> Iterator[list[Write]]:
+    """Keep writing over connections that are opened now, and require that no write fails."""
+    client, done = Writer(lab, path, hosts, timeout=30), threading.Event()
+    writes = client.write(len(hosts))
+
+    def write() -> None:
+        while not done.wait(0.05):
+            writes.extend(client.write(1))
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield writes
+    finally:
+        done.set()
+        thread.join()
+        client.close()
+    assert [one for one in writes if one.revision is None] == []
+
+
+def kill(lab: Lab, host: str, change: int) -> None:
+    done = sabotaged(lab, {"point": f"test_replace_certificates[{host}.example.com] change {change}", "how": "after"})
+    assert done.returncode == -9, done.stdout
+
+
+def on_all(lab: Lab, script: str) -> list[str]:
+    return [lab.run(host, script).stdout for host in lab.hosts]
+
+
+def certificate(lab: Lab, host: str, path: str) -> x509.Certificate:
+    return x509.load_pem_x509_certificate(lab.run(host, f"cat {path}").stdout.encode())
+
+
+def assert_repaired(done: Done, verdict: str) -> None:
+    print(done.output)
+    assert (done.exit, done.summary["verdict"]) == (0, verdict), done.output
+    assert "3 of 3 members" in done.flat
+    assert "repaired Replace expired or wrong certificates" in done.flat
+
+
+def test_running_members_keep_their_quorum_and_their_processes(lab3: Lab, tmp_path: Path) -> None:
+    processes = on_all(lab3, "systemctl show etcd -p MainPID")
+    with writing(lab3, tmp_path / "writes.jsonl", ALL) as writes:
+        for host in ALL:
+            reissue_certificates(lab3, host, ends=PAST)
+        assert_outcome(run(lab3, "--plan"), exit=0, outcome="plan", verdict="restartable", says=["without a restart"])
+        kill(lab3, "etcd-0", 3)
+        assert_repaired(run(lab3), "restartable")
+    assert on_all(lab3, "systemctl show etcd -p MainPID") == processes
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+def test_one_member_beside_a_quorum_with_a_plain_ca(lab3: Lab, tmp_path: Path) -> None:
+    lab3.run("etcd-0", "mv /etc/etcd/ca/ca.key /etc/etcd/ca-key.pem && rm -r /etc/etcd/ca")
+    with writing(lab3, tmp_path / "writes.jsonl", ALL[:2]) as writes:
+        reissue_certificates(lab3, "etcd-2", names="db.example.com")
+        assert_repaired(run(lab3), "degraded")
+    host = lab3.host("etcd-2")
+    assert names_in(certificate(lab3, "etcd-2", "/etc/etcd/server.crt")) >= {"db.example.com", host.address}
+    assert_cluster_complete(lab3, writes)
+
+
+def test_all_expired_after_a_restart_is_aborted_and_then_repaired(lab3: Lab) -> None:
+    writes = written(lab3, 20)
+    stop(lab3, ALL)
+    for host in ALL:
+        reissue_certificates(lab3, host, ends=PAST)
+    for host in ALL[:2]:
+        lab3.run(host, "systemctl start --no-block etcd")
+    files = "cd /etc/etcd && sha256sum *.crt *.key && stat -c '%U %a' *.crt *.key"
+    before = on_all(lab3, files)
+    kill(lab3, "etcd-0", INSTALLED)
+    assert on_all(lab3, files) != before
+    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="restartable")
+    assert on_all(lab3, files) == before
+    assert_repaired(run(lab3), "restartable")
+    assert_cluster_complete(lab3, writes)
+
+
+def test_lost_quorum_is_resumed(lab3: Lab) -> None:
+    writes = written(lab3, 20)
+    lab3.break_hosts(ALL[1:], "destroyed")
+    for host in ALL:
+        reissue_certificates(lab3, host, ends=PAST)
+    kill(lab3, "etcd-1", 1)
+    assert_repaired(run(lab3), "lost")
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+def test_kubeadm_with_the_api_servers_certificate(labs: Labs) -> None:
+    """One node's etcd and API server restart with the expired certificates, and the others keep running."""
+    lab, pki = labs(topology="kubeadm", kubernetes=VERSION), "/etc/kubernetes/pki"
+    objects, now = create(lab, "cp-0", "before"), datetime.now(timezone.utc)
+    key = load_pem_private_key(lab.run("cp-0", f"cat {pki}/etcd/ca.key").stdout.encode(), None)
+    assert isinstance(key, RSAPrivateKey)
+    stems = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
+    places = [(host.short, f"{pki}/{stem}.crt") for host in lab.hosts for stem in stems]
+    originals = {place: certificate(lab, *place) for place in places}
+    for (host, path), old in originals.items():
+        expired = x509.CertificateBuilder(
+            old.issuer, old.subject, old.public_key(), 7, now + 2 * PAST, now + PAST, list(old.extensions)
+        )
+        lab.run(host, f"cat > {path} && sync", stdin=expired.sign(key, SHA256()).public_bytes(Encoding.PEM).decode())
+    lab.power_off("cp-2")
+    lab.boot("cp-2")
+    wait.until(lambda: lab.run("cp-2", "ss -Hltn sport = 2380").stdout != "", "etcd runs on cp-2", 90)
+    assert_repaired(run(lab), "restartable")
+    for place, old in originals.items():
+        new = certificate(lab, *place)
+        assert (new.subject, new.not_valid_after_utc > now) == (old.subject, True)
+        assert names_in(new) >= names_in(old)
+    assert_control_plane(lab, objects)
