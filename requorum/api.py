@@ -123,6 +123,8 @@ from requorum.plugin.steps.step import (
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until, wait_until_writable
 from requorum.problems import Problem
 from requorum.procedures.certificates import CertificateRepair, unresponsive_members
+from requorum.procedures.histories import HistoryRepair
+from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.registry import uncorrected
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import with_wrong_owner
@@ -155,10 +157,12 @@ __all__ = [
     "Executor",
     "FlannelHosts",
     "FreeSpace",
+    "HistoryRepair",
     "Host",
     "HostBaseline",
     "HostFacts",
     "Learner",
+    "ManualForceRepair",
     "Masters",
     "Problem",
     "RaiseQuota",

@@ -294,7 +294,8 @@ class Roles:
     def _restarted_last(self, final: set[str]) -> set[str]:
         if (survivor := self.reached.get(self.diagnosis.survivor)) is None:
             return set()
-        if not self._is_quorum_lost:
+        is_manual = survivor.forced and bool(survivor.manually_forced or survivor.was_found_forced)
+        if not self._is_quorum_lost and (has_led_a_join(survivor) or not is_manual):
             return {survivor.name} if has_led_a_join(survivor) else set()
         members = [facts for name, facts in self.reached.items() if name in final]
         return {survivor.name} if can_restart_last(survivor, members, list(self.all_reached.values())) else set()

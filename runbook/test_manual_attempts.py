@@ -1,0 +1,96 @@
+"""The operator has already forced or restored members by hand.
+
+The hosts of a discarded history need no steps of their own: they are fenced, backed up and added like emptied hosts.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from requorum.api import (
+    FROM_SURVIVOR,
+    Cluster,
+    Executor,
+    HistoryRepair,
+    Host,
+    ManualForceRepair,
+    Role,
+    Roles,
+    action,
+    operations,
+    postcondition,
+    precondition,
+    require,
+    role,
+    seconds_to_load,
+    step,
+    unhealthy_peers,
+    wait_for,
+    wait_until,
+)
+
+
+@role
+def manually_forced_members(roles: Roles) -> set[str]:
+    """Select the members, other than the survivor, whose process the operator has started with the flag."""
+    staying = set(roles.hosts(Role.MEMBERS)) - {roles.diagnosis.survivor}
+    return {name for name in roles.hosts(ManualForceRepair.role()) if name in staying and roles.reached[name].forced}
+
+
+@step(22.5, "Compare the stopped histories again", on=HistoryRepair.role(once=True), when=FROM_SURVIVOR)
+def test_compare_histories(cluster: Cluster) -> None:
+    """Clients may have written to another history between the survey and its fence."""
+    with precondition("the survivor has every write of the other histories, or their loss is accepted", after=22):
+        require(HistoryRepair(cluster.run).check_no_new_writes())
+
+
+@step(29.05, "Remove the manual --force-new-cluster", on=ManualForceRepair.role(), when=FROM_SURVIVOR)
+def test_remove_manual_force(host: Host, cluster: Cluster) -> None:
+    """Every start with the flag drops the other members, so it is removed before any repair starts etcd.
+
+    A service keeps running. A pod has to stop for the edit of its manifest, so the hosts go one at a time.
+    """
+    facts = host.facts
+    stops = operations.manual_force.is_in_manifest(facts)
+    keeps_serving = facts.api.is_healthy and host.name in cluster.diagnosis.members
+    with action("remove the flag from etcd's settings", otherwise=host.etcd.log_advice) as executor:
+        if stops:
+            stop_pod(executor, host, cluster)
+        current = host.etcd.read_facts("conf", "unit")
+        other_files = ManualForceRepair(cluster.run).read_other_files(facts if cluster.run.model else current)
+        executor.apply(operations.manual_force.remove_flag(current, other_files))
+        if stops and keeps_serving:
+            executor.apply(operations.etcd.restart_if_forced(replace(current, processes=()), seconds_to_load(facts)))
+    with postcondition("no setting enables the flag", otherwise="Remove it there by hand, then rerun."):
+        places = host.etcd.read_facts("conf", "unit").unit.forces
+        assert not places, f"It is still in {', '.join(places)}."
+    if stops and keeps_serving:
+        with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+            wait_until(host.etcd.is_healthy, timeout=60)
+
+
+@step(58.6, "Restart the manually forced member", on=manually_forced_members, when=FROM_SURVIVOR)
+def test_restart_forced_member(host: Host, cluster: Cluster) -> None:
+    """Replace the forced process while the other members keep the quorum."""
+    with precondition(
+        "every other member is healthy, so this one can restart",
+        after=51,
+        otherwise="Read etcd's log on those hosts, correct the fault, and rerun.",
+    ):
+        wait_for(lambda: unhealthy_peers(cluster, host.etcd), [], timeout=60)
+    with action("restart etcd if it still runs with the flag", otherwise=host.etcd.log_advice) as executor:
+        executor.apply(operations.etcd.restart_if_forced(host.etcd.read_facts("process"), seconds_to_load(host.facts)))
+    with postcondition("the member serves without --force-new-cluster", otherwise=host.etcd.log_advice):
+        wait_until(host.etcd.is_healthy, timeout=60)
+        assert not host.etcd.is_forced(), "etcd is running with the flag."
+
+
+# The details of the steps above
+
+
+def stop_pod(executor: Executor, host: Host, cluster: Cluster) -> None:
+    """Stop the pod. The hosts that are to rejoin are fenced first, because emptied ones could bootstrap a cluster."""
+    for name in cluster.diagnosis.others:
+        if not (other := cluster.member(name).surveyed).api.is_healthy:
+            executor.apply(operations.fence.fence_host(other))
+    executor.apply(operations.etcd.stop(host.facts))

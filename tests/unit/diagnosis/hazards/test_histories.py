@@ -1,0 +1,114 @@
+"""Separate histories are found, compared, and discarded only with the decisions that their data calls for.
+
+The keys come from a fake reader. The rehearsals compare those of real members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.histories import ends_before_force, find_histories
+from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.engine.comparisons.histories import HistoryComparison
+from requorum.engine.run import Run
+from requorum.etcd.storage.data_dir import unreadable
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.key_digests import KeyDigests
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.facts.host import HostFacts
+from requorum.procedures.histories import HistoryRepair
+from tests.unit.builders import data, healthy, inventory, members, name, names, node, recovery_marker, stopped, survey
+
+States = dict[int, dict[bytes, bytes]]
+"""A host's keys at each revision that it has not compacted."""
+Decide = Callable[..., Diagnosis]
+OLD = {b"a": b"1", b"b": b"1"}
+SURVIVOR: States = {40: OLD, 41: OLD | {b"a": b"2"}, 50: {b"a": b"3", b"new": b"1"}}
+
+
+def forced(n: int, at: int = 90) -> HostFacts:
+    removals = tuple(ConfChange(at, "remove", node(m), "", (), 2, forced=True) for m in range(3) if m != n)
+    return replace(healthy(n, members(n), leader=n), live_data=data(n, members(n), changes=removals))
+
+
+@pytest.fixture
+def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
+    def run(other: HostFacts, states: States, survivor: int | None = None, *, accept: bool = False) -> Diagnosis:
+        def fake_keys(_: object, facts: HostFacts, revision: int) -> KeyDigests | None:
+            if facts.data and facts.data.error:
+                raise DataError(facts.data.error)
+            own = SURVIVOR if facts.name == name(0) else states
+            at = revision or max(own)
+            return KeyDigests(at, own[at]) if at in own else None
+
+        monkeypatch.setattr(HistoryComparison, "_read_keys", fake_keys)
+        monkeypatch.setattr(HistoryComparison, "_other_data", lambda *_: "")
+        given, hosts = inventory(2, survivor=survivor, accept_loss=accept), survey(forced(0), other)
+        repair = HistoryRepair(Run("recovery", given, tmp_path, "r1", "ada@desk", 1, (), hosts))
+        return repair.diagnose(diagnose(given, repair.disregard(hosts)))
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("hosts", "groups"),
+    [
+        ([forced(0), stopped(1), stopped(2)], [(0,), (1, 2)]),
+        ([forced(0), forced(1), forced(2)], [(0,), (1,), (2,)]),
+        ([healthy(0, members(0)), healthy(1), healthy(2)], [(0,), (1, 2)]),
+        ([healthy(0), healthy(1), stopped(2, data(2, cluster=7))], [(0, 1), (2,)]),
+        ([healthy(0), healthy(1), stopped(2)], [(0, 1, 2)]),
+        ([healthy(0, members(0, 1)), stopped(2)], [(0, 2)]),  # removed by a quorum
+        ([healthy(0), stopped(2, unreadable("torn"))], [(0,)]),
+        ([replace(forced(0), forced_by=recovery_marker()), stopped(1)], [(0,)]),
+    ],
+)
+def test_hosts_are_grouped(hosts: list[HostFacts], groups: list[tuple[int, ...]]) -> None:
+    assert [one.names for one in find_histories(hosts)] == [names(*group) for group in groups]
+
+
+def test_wal_shows_that_nothing_is_lost_only_if_it_ends_before_the_forced_start() -> None:
+    assert ends_before_force(stopped(1), forced(0, at=101))
+    assert not ends_before_force(stopped(1), forced(0, at=100))
+    assert not ends_before_force(healthy(1), forced(0, at=101))
+
+
+def test_stopped_ancestor_needs_no_decision(decide: Decide) -> None:
+    found = decide(stopped(1), {40: OLD})
+    assert (found.acts, found.survivor, found.other_cluster, found.joiners) == (True, name(0), names(1), names(1))
+
+
+def test_serving_ancestor_needs_only_the_survivor(decide: Decide) -> None:
+    assert decide(forced(1), {40: OLD}).problems[0].decisions == Decisions(survivor=name(0))
+    assert decide(forced(1), {40: OLD}, 0).acts
+
+
+@pytest.mark.parametrize(
+    ("other", "states", "says"),
+    [
+        (stopped(1), {41: OLD | {b"a": b"other"}}, "differs in a."),
+        (stopped(1), {41: {b"b": b"1"}}, "differs in a."),
+        (stopped(1), {41: SURVIVOR[41] | {b"x\n\x1b": b"1"}}, r"differs in x\n\x1b."),
+        (stopped(1), {39: OLD}, "has compacted revision 39"),
+        (stopped(1, unreadable("torn")), {}, "could not be compared: torn."),
+    ],
+    ids=["update", "deletion", "new key", "compacted", "unreadable"],
+)
+def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states: States, says: str) -> None:
+    for found in (decide(other, states), decide(other, states, 0), decide(other, states, accept=True)):
+        assert not found.acts
+        assert found.problems[0].decisions == Decisions(survivor=name(0), accept_loss=True)
+        assert says in found.proof[0]
+    accepted = decide(other, states, 0, accept=True)
+    assert accepted.acts
+    assert f"only on {name(1)} is lost" in accepted.loss
+
+
+def test_history_that_contains_the_others_is_recommended(decide: Decide) -> None:
+    found = decide(stopped(1), SURVIVOR | {51: OLD})
+    assert found.problems[0].decisions == Decisions(survivor=name(1))
