@@ -9,6 +9,7 @@ from requorum.engine.run import Run
 from requorum.problems import Problem
 from requorum.procedures.abort import AbortProcedure
 from requorum.procedures.base import Procedure
+from requorum.procedures.certificates import CertificateRepair
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.recovery import RecoveryProcedure
@@ -17,7 +18,7 @@ from requorum.procedures.restore import RestoreProcedure
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import StartRepair
 
-REPAIRS: list[type[Repair]] = [HistoryRepair, ManualForceRepair, FreeSpace, RaiseQuota, StartRepair]
+REPAIRS: list[type[Repair]] = [HistoryRepair, CertificateRepair, ManualForceRepair, FreeSpace, RaiseQuota, StartRepair]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
 
 
