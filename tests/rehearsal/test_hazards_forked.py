@@ -9,7 +9,7 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
-from tests.rehearsal.hazards import ASIDE, LOST, command_after, force_by_hand, refused, start, stop
+from tests.rehearsal.hazards import LOST, force_by_hand, refused, start, stop
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, state, written
 
 
@@ -33,18 +33,8 @@ def _forced_by_hand(lab: Lab) -> list[Write]:
     return state(lab, "hazard-forced-by-hand-and-stopped", make)
 
 
-def _assert_split_refused(lab: Lab, *says: str) -> Done:
-    done = refused(
-        lab,
-        "unproven",
-        [
-            "The data of etcd-0.example.com (revision 221) has permanently removed ",
-            "[split-history]",
-            "Do not start etcd on etcd-0.example.com",
-            "Find out which side your clients wrote to last",
-            *says,
-        ],
-    )
+def _assert_split_refused(lab: Lab) -> Done:
+    done = refused(lab, "unproven", ["[split-history]", "2 separate histories", "differs in apart/0", "--accept-loss"])
     assert "systemctl start" not in done.flat
     return done
 
@@ -53,10 +43,8 @@ def _assert_split_refused(lab: Lab, *says: str) -> Done:
 def test_stopped_forced_member_next_to_the_old_quorum_is_refused(lab3: Lab) -> None:
     """If started, etcd-0 would serve as a second cluster and reject the others as removed. No counter reveals this."""
     writes = _forced_by_hand(lab3)
-    done = _assert_split_refused(lab3, "The running cluster still lists them")
-    assert command_after(done, "On etcd-0.example.com, move the data aside and keep it:") == ASIDE
-    lab3.run("etcd-0", ASIDE)
-    again = run(lab3)
+    _assert_split_refused(lab3)
+    again = run(lab3, "--survivor", "etcd-1.example.com", "--accept-loss")
     assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
 
@@ -83,14 +71,10 @@ def test_lagging_member_forced_by_hand_is_refused(lab3: Lab) -> None:
         return writes
 
     writes = state(lab3, "hazard-lagged-and-forced-by-hand", make)
-    names = ", ".join(f"{host}.example.com" for host in LOST)
-    position = "is at revision 301 and has committed entry "
-    says = [f"{host}.example.com {position}" for host in LOST]
-    remedy = f"If it is {names}, stop and disable etcd on the hosts of the other side. Move their data aside"
-    refused(lab3, "unproven", [*says, "The running cluster is at revision 201", remedy])
-    lab3.run("etcd-0", "systemctl disable --now etcd && mkdir /root/aside && mv /var/lib/etcd/member /root/aside/")
-    start(lab3, LOST)
-    lab3.wait_healthy(LOST)
-    again = run(lab3)
-    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    undecided = refused(lab3, "unproven", ["[split-history]", "It has every write of the other histories."])
+    assert "--survivor etcd-0" not in undecided.flat
+    behind = run(lab3, "--survivor", "etcd-0.example.com")
+    assert_outcome(behind, exit=6, outcome="refused", verdict="unproven", says=["and 95 more", "--accept-loss"])
+    again = run(lab3, "--survivor", "etcd-1.example.com")
+    assert_outcome(again, exit=0, outcome="recovered", verdict="restartable", says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)

@@ -83,7 +83,7 @@ def test_a_users_write_to_that_cluster_needs_accept_loss(lab: Lab, tmp_path: Pat
     )
     refused = run(lab)
     survivor, accept = "survivor: cp-1.example.com", "accept_loss: true"
-    says = ["A user may have written to it: /registry/namespaces/default.", f"{survivor} {accept}"]
+    says = ["A user may have written to it: /registry/namespaces/default.", "--survivor cp-1.example.com --accept-loss"]
     assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=says)
     assert refused.summary["changes_made"] == 0
     accepting = edited(lab, tmp_path / "accept.yaml", ("\netcd:\n", f"\netcd:\n  {survivor}\n  {accept}\n"))

@@ -29,7 +29,7 @@ from tests.stored_keys import keys_at
 
 pytestmark = pytest.mark.full
 
-REFUSAL = ["[other-cluster-bootstrapped]", "survivor: etcd-0.example.com accept_loss: true"]
+REFUSAL = ["[other-cluster-bootstrapped]", "--survivor etcd-0.example.com --accept-loss"]
 NEW_KEYS = [b"/new/a", b"/new/b"]
 NEW_VALUE = "only-in-the-other-cluster"
 

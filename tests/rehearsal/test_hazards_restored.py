@@ -15,7 +15,7 @@ from lab import Lab
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
-from tests.rehearsal.hazards import ASIDE, empty, plans_start, refused, start, stop
+from tests.rehearsal.hazards import empty, plans_start, refused, start, stop
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
 Labs = Callable[..., Lab]
@@ -92,7 +92,7 @@ def test_members_from_before_a_restore_are_not_counted(labs: Labs, release: str,
 
 @full
 @pytest.mark.parametrize("quorum", [False, True], ids=["lost", "answers"])
-def test_snapshot_restored_on_one_host_is_refused(lab3: Lab, quorum: bool) -> None:
+def test_snapshot_restored_on_one_host_is_discarded(lab3: Lab, quorum: bool) -> None:
     """The member has its old ID and no conflicting WAL entry. If started, it would apply every write twice."""
 
     def make() -> list[Write]:
@@ -108,15 +108,10 @@ def test_snapshot_restored_on_one_host_is_refused(lab3: Lab, quorum: bool) -> No
         return writes
 
     writes = state(lab3, f"hazard-restored-on-one-{quorum}", make)
-    says = [
-        "etcd-1.example.com has a restored snapshot (revision 201 after entry 3)",
-        "Do not start etcd on etcd-1.example.com together with etcd-0.example.com",
-        f"On etcd-1.example.com, move the data aside and keep it: {ASIDE} Then rerun.",
-    ]
-    done = refused(lab3, "unproven", says)
-    assert "systemctl start" not in done.flat
-    lab3.run("etcd-1", ASIDE)
-    again = run(lab3)
+    if not quorum:  # The operator may have meant to return to the snapshot.
+        done = refused(lab3, "unproven", ["[split-history]", "etcd-1.example.com restored no 201"])
+        assert "systemctl start" not in done.flat
+    again = run(lab3, *(() if quorum else ("--survivor", "etcd-0.example.com")))
     assert_outcome(
         again, exit=0, outcome="recovered", verdict="degraded" if quorum else "lost", says=["3 of 3 members"]
     )

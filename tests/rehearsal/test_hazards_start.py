@@ -27,7 +27,6 @@ from tests.rehearsal.runbook_runs import assert_outcome, broken, run
 Labs = Callable[..., Lab]
 FULL = pytest.mark.full
 CONF = "/etc/etcd/etcd.conf"
-FORCED = "A new cluster is already forced here, and not by Requorum: in "
 
 
 def _expired(lab: Lab) -> None:
@@ -84,12 +83,10 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
         _started_by_hand,
         ["runs in handmade.service", "Stop that process by hand", "systemctl start --no-block etcd"],
     ),
-    "set-environment": (_set_environment, [f"{FORCED}systemd's own environment", "systemctl unset-environment ETCD_"]),
     "force-flag-false": (
         _force_flag_false,
         ["--force-new-cluster is on etcd's command line", "systemctl cat etcd", "Remove --force-new-cluster"],
     ),
-    "default-environment": (_default_environment, [f"{FORCED}/etc/systemd/system.conf.d/x.conf"]),
 }
 """For each cause: how to produce it on etcd-0, and the phrases that must report it."""
 
@@ -147,3 +144,12 @@ def test_port_in_use_on_a_joiner_is_refused(lab3: Lab) -> None:
     stop(lab3, LOST)
     take_port(lab3, "etcd-2", 2380)
     refused(lab3, "lost", ["etcd-2.example.com", "Another process listens on port 2380"])
+
+
+@FULL
+@pytest.mark.parametrize("make", [_set_environment, _default_environment])
+def test_force_in_the_environment_of_systemd_is_removed(lab3: Lab, make: Callable[[Lab], None]) -> None:
+    writes = broken(lab3, LOST, "destroyed")
+    stop(lab3, lab3.hosts)
+    make(lab3)
+    recovers(lab3, writes, ["Remove --force-new-cluster: etcd-0.example.com"])

@@ -22,13 +22,14 @@ from tests.rehearsal.hazards import (
     firewall,
     put,
     put_other_etcd,
+    recovers,
     refused,
     reissue_certificates,
     stop,
     write_conf,
 )
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
-from tests.rehearsal.runbook_runs import assert_outcome, broken, run
+from tests.rehearsal.runbook_runs import assert_outcome, broken, left_behind, run
 from tests.rehearsal.surroundings import fingerprint, known_as, marker_text, user_with, with_hosts
 
 FULL = pytest.mark.full
@@ -61,15 +62,15 @@ def lost(lab3: Lab) -> Lab:
     ],
 )
 @pytest.mark.parametrize("host", ["etcd-0", pytest.param("etcd-1", marks=FULL)])
-def test_leftover_force_setting_is_refused(lost: Lab, host: str, path: str, text: str, reload: bool) -> None:
+def test_leftover_force_setting_is_removed(lab3: Lab, host: str, path: str, text: str, reload: bool) -> None:
     """A setting left from a manual attempt would remove every new member at the next start."""
-    old = lost.run(host, f"cat {path} 2>/dev/null || true").stdout
-    put(lost, host, path, old + text)
+    writes = broken(lab3, LOST, "destroyed")
+    stop(lab3, LOST)
+    old = lab3.run(host, f"cat {path} 2>/dev/null || true").stdout
+    put(lab3, host, path, old + text)
     if reload:
-        lost.run(host, "systemctl daemon-reload")
-    effect = "At its next start, etcd would remove every other member"
-    says = [lost.host(host).name, f"already forced here, and not by Requorum: in {path}", effect, "Remove the setting"]
-    refused(lost, "lost", says)
+        lab3.run(host, "systemctl daemon-reload")
+    recovers(lab3, writes, [f"Remove --force-new-cluster: {lab3.host(host).name}"])
 
 
 @pytest.mark.parametrize(
@@ -78,20 +79,25 @@ def test_leftover_force_setting_is_refused(lost: Lab, host: str, path: str, text
     ids=["argv", "environ"],
 )
 @pytest.mark.full
-def test_running_process_forced_by_hand_is_refused(lost: Lab, text: str, how: str) -> None:
+def test_running_process_forced_by_hand_is_restarted(lost: Lab, text: str, how: str) -> None:
     """An operator followed the guide up to the forced start. The drop-in is gone, but the process still has the flag."""
     put(lost, "etcd-0", DROP_IN, text)
     lost.run("etcd-0", f"systemctl daemon-reload && systemctl restart etcd && rm {DROP_IN} && systemctl daemon-reload")
     lost.wait_healthy(["etcd-0"])
-    refused(lost, "unfinished", [f"{how} in the running process", "[forced-by-hand]"])
+    says = [f"{how} in the running process", "3 of 3 members"]
+    assert_outcome(run(lost), exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert left_behind(lost) == []
 
 
 @pytest.mark.full
-def test_force_setting_in_a_working_cluster_is_refused(lab3: Lab) -> None:
+def test_force_setting_in_a_working_cluster_is_removed(lab3: Lab) -> None:
     """The cluster is not healthy, because the next reboot of that host would break it."""
     lab3.run("etcd-1", "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf")
     says = ["etcd-1.example.com: --force-new-cluster is enabled, but not by Requorum (in /etc/etcd/etcd.conf)"]
-    refused(lab3, "unfinished", says)
+    process = lab3.run("etcd-1", "pidof etcd").stdout
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert left_behind(lab3) == []
+    assert lab3.run("etcd-1", "pidof etcd").stdout == process
 
 
 @pytest.mark.full

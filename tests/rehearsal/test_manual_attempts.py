@@ -10,9 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, writer
+from lab import Lab, kubernetes, wait, writer
+from lab.kubelet import MANIFESTS
 from lab.parallel import in_parallel
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, inventory_with_survivor, put, stop
+from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
 from tests.rehearsal.test_interrupted_steps import killed
@@ -152,3 +154,17 @@ def test_original_without_quorum_is_kept_instead_of_a_restored_snapshot(lab3: La
     done = run(lab3, inventory=inventory)
     _assert_rebuilt(lab3, done, "unfinished", writes)
     assert len(_backed_up_keys(done, "etcd-1")) == 40
+
+
+def test_flag_is_left_in_the_manifest_of_kubeadm(labs: Callable[..., Lab]) -> None:
+    lab = labs(topology="kubeadm", kubernetes=VERSION)
+    objects = create(lab, "cp-0", "before")
+    in_parallel(lambda host: lab.run(host, "systemctl stop kubelet; kill $(pidof etcd)"), lab.hosts)
+    wait.until(lambda: not any(lab.run(host, "pidof etcd || true").stdout for host in lab.hosts), "etcd has ended", 60)
+    lab.run("cp-0", rf"sed -i 's/^    - etcd$/&\n    - --force-new-cluster/' {MANIFESTS}/etcd.yaml")
+    lab.run("cp-0", "systemctl start kubelet")
+    kubernetes.wait_ready(lab, ["cp-0"])
+    objects |= create(lab, "cp-0", "after")
+    done = run(lab, "--survivor", "cp-0.example.com", "--accept-loss")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["2 separate histories"])
+    assert_control_plane(lab, objects)

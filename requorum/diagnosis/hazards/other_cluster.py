@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
 from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, as_if_empty
 from requorum.diagnosis.keep_stopped import keep_stopped_command
@@ -20,7 +21,16 @@ from requorum.diagnosis.restore.records import find_restored_cluster, find_super
 from requorum.diagnosis.verdict.lineage import first_difference
 from requorum.diagnosis.verdict.survivor import candidates
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
-from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of, restore_command
+from requorum.diagnosis.wording import (
+    RERUN,
+    acceptance,
+    command,
+    lines,
+    member_names,
+    names_of,
+    rerun_with,
+    restore_command,
+)
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.bump import is_bumped
 from requorum.facts.host import HostFacts
@@ -39,6 +49,8 @@ class OtherCluster:
     """The original that the inventory names, or else the one with the most data."""
     is_loss_accepted: bool
     """The inventory names that survivor and accepts the loss."""
+    accepted_by: str = ""
+    """The key or flag with which it does so."""
 
     @property
     def is_bare(self) -> bool:
@@ -90,7 +102,7 @@ class OtherCluster:
             )
         mixed = names_of(self.entangled)
         return lines(
-            f"Whatever was written to the other cluster on {names_of(self.hosts)} is lost, as `accept_loss: true` allows. "
+            f"Whatever was written to the other cluster on {names_of(self.hosts)} is lost, as {self.accepted_by} allows. "
             "It stays in their backups.",
             f"{mixed} is serving together with that cluster, and keeps what it has received from it." if mixed else "",
         )
@@ -120,20 +132,19 @@ class OtherCluster:
         )
 
     def problem(self) -> Problem:
-        """Return the refusal, with the inventory lines that settle it."""
+        """Return the refusal, with the flags that settle it."""
         name, originals = self.survivor.name, names_of(self.originals)
+        flags = Decisions(survivor=name, accept_loss=True)
         remedy = lines(
             "Do not start or restart etcd on any host. The other cluster's leader could overwrite the original data.",
             *(f"Stop etcd on {f.name} now:\n{command(keep_stopped_command(f))}" for f in self.exposed),
-            f"To recover from {name}, set these two lines under `etcd:` in the inventory, then rerun:",
-            command(f"survivor: {name}"),
-            command("accept_loss: true"),
+            f"To recover from {name}, {rerun_with(flags)}.",
             f"Requorum then fences {names_of(self.hosts)} and backs up the data there. It is not merged.",
             f"To keep the other cluster and discard the original data instead, stop etcd on {originals}.",
             move_aside_steps(self.originals),
             RERUN,
         )
-        return Problem("other-cluster-bootstrapped", "", lines(*self.describe()), remedy)
+        return Problem("other-cluster-bootstrapped", "", lines(*self.describe()), remedy, flags)
 
     def incomplete(self, serving: Sequence[str]) -> Problem:
         """Return the refusal for a quorum on hosts that are neither known to belong to it, nor include the survivor."""
@@ -142,7 +153,7 @@ class OtherCluster:
         remedy = lines(
             "Rerun. The data of a busy member cannot always be read.",
             f"If this repeats, find out which cluster {names} belongs to. If it is the other one, stop etcd there.",
-            f"If it is the original one, name one of these hosts as `survivor`. {RERUN}",
+            f"If it is the original one, name one of these hosts with `--survivor`. {RERUN}",
         )
         return Problem("other-cluster-bootstrapped", "", summary, remedy)
 
@@ -163,7 +174,9 @@ def find_other_cluster(inventory: Inventory, survey: Survey) -> OtherCluster | N
         return _find_next_to_restored_data(reached_hosts(survey))
     best = min(ranked, key=lambda c: (c.name != named, bool(c.refusal))).name
     survivor = next(facts for facts in originals if facts.name == best)
-    return OtherCluster(found[best], originals, survivor, best == named and inventory.etcd.accept_loss)
+    return OtherCluster(
+        found[best], originals, survivor, best == named and inventory.etcd.accept_loss, acceptance(inventory)
+    )
 
 
 def _find_next_to_restored_data(reached: Sequence[HostFacts]) -> OtherCluster | None:

@@ -112,7 +112,7 @@ def test_a_users_write_keeps_the_refusal() -> None:
     found = diagnosed(*hosts)
     assert (found.verdict, codes(found)[0]) == (Verdict.UNPROVEN, REFUSAL)
     assert "A user may have written to it: /registry/secrets/default/new." in proof(found)
-    assert f"  survivor: {name(1)}\n  accept_loss: true" in advice(found)
+    assert f"--survivor {name(1)} --accept-loss" in advice(found)
     assert diagnosed(*hosts, using=inventory(survivor=1, accept_loss=True)).acts
 
 

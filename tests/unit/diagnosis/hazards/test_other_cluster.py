@@ -70,10 +70,10 @@ def others(revision: int = 3) -> list[HostFacts]:
 
 
 @pytest.mark.parametrize("revision", [1, 3, 500])
-def test_refusal_prints_the_two_lines_however_far_the_other_cluster_is(revision: int) -> None:
+def test_refusal_prints_the_two_flags_however_far_the_other_cluster_is(revision: int) -> None:
     found = diagnose(inventory(), survey(stopped(0, old(0)), *others(revision)))
     assert (found.verdict, found.may_continue, codes(found)[0]) == (Verdict.UNPROVEN, False, REFUSAL)
-    assert f"  survivor: {name(0)}\n  accept_loss: true" in advice(found)
+    assert f"--survivor {name(0)} --accept-loss" in advice(found)
     assert f"Members: m0, m1, m2. Revision: {revision}. Keys: 2." in proof(found)
     assert "systemctl start" not in advice(found)
 
