@@ -150,7 +150,7 @@ class HistoryRepair(Repair):
 
     def _undecided(self, split: Split | None, discarded: list[HostFacts]) -> list[Problem]:
         named, is_accepted = self.run.inventory.etcd.survivor, self.run.inventory.etcd.accept_loss
-        if named in (facts.name for facts in discarded):
+        if any(facts.name == named for facts in discarded):
             summary = f"{named} cannot be the survivor, because recovery {self.run.recovery} is discarding its history."
             remedy = lines("To choose again, first abort that recovery:", command(invocation.command("abort")))
             return [Problem("survivor-not-member", "", summary, remedy)]
