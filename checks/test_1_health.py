@@ -69,7 +69,7 @@ def test_same_data(cluster: Cluster) -> None:
     """Healthy members can still have different data (etcd issue 14009)."""
     with postcondition(
         "all healthy members have the same hash at one revision",
-        otherwise="Find out which members contain your data. Do not restart anything before that.",
+        otherwise=dry_run_advice(),
     ):
         wait_for(cluster.differing_members, [], timeout=15)
     members = cluster.diagnosis.members

@@ -34,12 +34,18 @@ def serving_survivor(roles: Roles) -> set[str]:
     return set(roles.hosts(Role.SURVIVOR if roles.diagnosis.to_start else Role.HEALTHY_SURVIVOR))
 
 
+@role
+def failed_hosts(roles: Roles) -> set[str]:
+    """Select the hosts that join as new members, except those whose data is copied only after their fence."""
+    return set(roles.hosts(Role.NEW_MEMBERS)) - {one.host for one in roles.diagnosis.replaced}
+
+
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)
 def test_same_data(cluster: Cluster) -> None:
     """Quorum does not imply equal data: an emptied member may have rejoined under its old ID (etcd issue 10254)."""
     with precondition(
         "all healthy members have the same hash",
-        otherwise="Do not continue manually. Find out which members contain your data, and stop the others.",
+        otherwise="Rerun to compare them again. If they still differ, name the wrong member with `--replace HOST`.",
     ):
         if cluster.diagnosis.other_cluster:  # Its hosts are healthy too, and are known to differ.
             # An interrupted run may have left the survivor stopped.
@@ -59,7 +65,7 @@ def test_save_snapshot(host: Host, cluster: Cluster) -> None:
         record_snapshot(host.etcd, cluster, "before", revision)
 
 
-@step(29, "Back up the failed member's data", on=Role.NEW_MEMBERS, when=QUORUM, parallel=True)
+@step(29, "Back up the failed member's data", on=failed_hosts, when=QUORUM, parallel=True)
 def test_back_up_old_data(host: Host, cluster: Cluster) -> None:
     """Copy what is left on a host that will join as a new member. Step 50 also keeps the original."""
     backup, surveyed = cluster.backup.data(host.facts), cluster.surveyed_revision(host.etcd)

@@ -135,6 +135,39 @@ class RemoveMember(MemberChange):
 
 
 @dataclass(frozen=True)
+class HandOverLeadership(Change):
+    """Make another member the leader, if the member on `host` is. Only the leader accepts this request."""
+
+    own_id: int
+    successor: int
+
+    def describe(self) -> str:
+        return f"etcdctl move-leader {self.successor:x}    (if this member is the leader)"
+
+    def test(self) -> str:
+        return (
+            f"""[[ $(ctl endpoint status -w json) =~ '"leader":'([0-9]+) && ${{BASH_REMATCH[1]}} != {self.own_id} ]]"""
+        )
+
+    def act(self) -> str:
+        return f"PATIENCE=20s ctl move-leader {self.successor:x} >&2"
+
+
+@dataclass(frozen=True)
+class DisarmCorrupt(Change):
+    """Disarm CORRUPT. The alarm outlasts the member that it names, and etcd refuses writes until then."""
+
+    def describe(self) -> str:
+        return "etcdctl alarm disarm    (if the CORRUPT alarm is raised)"
+
+    def test(self) -> str:
+        return "raised=$(ctl alarm list) && [[ $raised != *CORRUPT* ]]"
+
+    def act(self) -> str:
+        return "ctl alarm disarm"
+
+
+@dataclass(frozen=True)
 class UpdatePeerUrls(MemberChange):
     """Set a member's peer URLs in the member list."""
 

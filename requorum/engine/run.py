@@ -32,6 +32,7 @@ from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.comparisons.members import compare_members
 from requorum.engine.lock import Lock, LockedError
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
@@ -333,6 +334,7 @@ class Run:
         with ThreadPoolExecutor(max_workers=1) as pool:
             client_hosts = pool.submit(self.client_host_surveyor.all)
             self.survey = self.surveyor.all()
+            self.survey = {**self.survey, **compare_members(self.remotes, self.reached)}
             self.client_hosts = client_hosts.result()
 
     def pending_hosts(self) -> dict[str, PendingRead]:

@@ -25,6 +25,8 @@ class Capabilities:
     """It is newer than every rehearsed version, so changes need `--allow-untested-version`."""
     has_hashkv: bool
     """`etcdctl endpoint hashkv` exists."""
+    moves_leader: bool
+    """`etcdctl move-leader` exists."""
     health_needs_all_members: bool
     """The v2 `etcdctl cluster-health` fails if any member is down."""
     has_v2: bool
@@ -80,6 +82,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "supported": (_Range(OLDEST),),
     "untested": (_Range((NEWEST_REHEARSED[0], NEWEST_REHEARSED[1] + 1)),),
     "has_hashkv": (_Range((3, 3)),),
+    "moves_leader": (_Range((3, 3)),),
     "health_needs_all_members": (_Range((3, 3)),),
     "has_v2": (_Range((2,), (3, 6)),),
     "v2_by_default": (_Range((2,), (3, 4)),),

@@ -14,6 +14,7 @@ from requorum.facts import api as members
 from requorum.facts import ca, certificate_requests, certificates, machine, marker, preamble, process, service, v2_api
 from requorum.facts.addresses import Move
 from requorum.facts.advisor import RuntimeAdvisor
+from requorum.facts.agreement import Agreement
 from requorum.facts.api import Api, Member
 from requorum.facts.ca import NO_CA, Ca
 from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
@@ -107,6 +108,10 @@ class HostFacts:
     """Its data belongs to a history that the run discards, and has been taken out of these facts."""
     has_v2_data: bool = False
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
+    agreement: Agreement | None = None
+    """The healthy members that have the same data as this one; None if they were not compared."""
+    rejection: str = ""
+    """Why a repair replaces this member, although its own facts show no fault."""
     may_start: bool = False
     """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
 

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.changes import Change
-from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.changes.membership import (
+    AddMember,
+    DisarmCorrupt,
+    HandOverLeadership,
+    PromoteMember,
+    RemoveMember,
+    UpdatePeerUrls,
+)
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.etcd.versions import capabilities, numbers_of
 from requorum.facts.api import Member
@@ -60,6 +67,17 @@ def promote(through: HostFacts, joiner: HostFacts, members: Iterable[HostFacts])
 def remove(through: HostFacts, members: Iterable[Member]) -> list[Change]:
     """Remove members by ID. This needs quorum."""
     return [RemoveMember(through.name, m.name, m.peer_urls, m.id) for m in members]
+
+
+def hand_over_leadership(facts: HostFacts, successor: HostFacts) -> list[Change]:
+    """Move the leadership away from a healthy member. Does nothing before etcd 3.3, which hands it over only as it stops."""
+    can = capabilities(min(_version(facts), numbers_of(facts.machine.etcdctl_version) or _version(facts)))
+    return [HandOverLeadership(facts.name, facts.member_id, successor.member_id)] if can.moves_leader else []
+
+
+def disarm_corrupt(through: HostFacts) -> list[Change]:
+    """Disarm the CORRUPT alarm. The remaining members must have been compared."""
+    return [DisarmCorrupt(through.name)]
 
 
 def remove_joiner(through: HostFacts, before: HostFacts, joiner: HostFacts) -> list[Change]:

@@ -14,11 +14,20 @@ from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.recovery import RecoveryProcedure
 from requorum.procedures.repair import Repair
+from requorum.procedures.replace import ReplaceMembers
 from requorum.procedures.restore import RestoreProcedure
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import StartRepair
 
-REPAIRS: list[type[Repair]] = [HistoryRepair, CertificateRepair, ManualForceRepair, FreeSpace, RaiseQuota, StartRepair]
+REPAIRS: list[type[Repair]] = [
+    HistoryRepair,
+    CertificateRepair,
+    ManualForceRepair,
+    ReplaceMembers,
+    FreeSpace,
+    RaiseQuota,
+    StartRepair,
+]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
 
 

@@ -80,7 +80,7 @@ def has_alarm(facts: HostFacts, kind: str) -> bool:
 def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
     """Return why the cluster forced from the survivor would refuse writes with this host as a member."""
     problems, is_survivor = [], facts.name == survivor.name
-    if is_survivor and has_alarm(survivor, CORRUPT):
+    if is_survivor and has_alarm(survivor, CORRUPT) and not survivor.api.is_healthy:  # A quorum can be compared.
         problems.append(
             Problem(
                 "survivor-corrupt",

@@ -45,6 +45,7 @@ from requorum.diagnosis.verdict.members import (
     classify_quorum,
     may_join,
 )
+from requorum.diagnosis.verdict.replacement import Replacement
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, choose_survivor
 from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, reached_hosts
@@ -106,6 +107,8 @@ class Diagnosis:
     """The names of failed members whose hosts are not in the inventory."""
     removals: tuple[Member, ...] = ()
     """The members that the running cluster is to remove."""
+    replaced: tuple[Replacement, ...] = ()
+    """The members that have data and are replaced all the same."""
     may_continue: bool = True
     """Whether the runbook may continue. If not, `problems` says why."""
     settling: bool = False
@@ -257,6 +260,9 @@ def _diagnose(hosts: Hosts) -> Diagnosis:
     if problems := first_objection(rules.EVERY_CLUSTER, hosts):
         return _unproven((), problems)
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
+    if any(not one.fault for one in hosts.candidates) or hosts.healthy:  # Otherwise there is no cluster to rejoin.
+        replaced = tuple(hosts.replaced.values())
+        found = replace(found, replaced=replaced, proof=(*found.proof, *map(str, replaced)))
     return _add_earlier_recoveries(_add_moves(found, hosts), hosts)
 
 
@@ -274,7 +280,8 @@ def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
     failed_voters = [one for one in quorum.failed if not one.member.is_learner and one.member.client_urls]
     is_resuming = quorum.has_marker and not roles.removals and not problems
     if failed_voters and not is_resuming:
-        failures = (f"Member {v.member.name} on {v.host or 'an unknown host'} does not respond." for v in failed_voters)
+        down = [one for one in failed_voters if one.facts is None or not one.facts.api.is_healthy]
+        failures = (f"Member {v.member.name} on {v.host or 'an unknown host'} does not respond." for v in down)
         return replace(roles, verdict=Verdict.DEGRADED, proof=(*proof, *failures)).refused(problems)
     if any(not member.is_learner for member in roles.unstarted):
         return replace(roles, verdict=Verdict.DEGRADED).refused(problems)
@@ -414,7 +421,7 @@ def _forcing_recovery(facts: HostFacts, hosts: Hosts) -> str:
 def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
     """Return the roles and the loss for a cluster with quorum, under the provisional verdict HEALTHY."""
     inventory, reached = quorum.hosts.inventory, quorum.hosts.reached
-    healthy, joiners = {facts.name for facts in quorum.hosts.healthy}, quorum.joiners
+    healthy, joiners = {facts.name for facts in quorum.hosts.staying}, quorum.joiners
     removals = tuple(one.member for one in quorum.to_remove)
     to_start = restart.stopped_members(quorum)
     unstarted = tuple(one.member for one in quorum.having(MemberState.NEVER_STARTED))

@@ -59,6 +59,8 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
         if listeners := describe_listeners(addresses_of_member(voter.member), outage.survey):
             return f"{subject}: {where} The member is running, so it cannot count as lost: {listeners}"
         return f"{subject}: {where} The member may be running."
+    if voter.state is MemberState.REPLACED:
+        return f"{subject}: It cannot return with its data. etcd is {facts.unit.state}."
     if voter.state is MemberState.HALF_FORCED:
         return f"{subject}: A forced start began but elected no leader. It can only be forced again."
     data = "Its data is intact." if voter.state is MemberState.INTACT else as_sentence(describe_unusable_data(facts))

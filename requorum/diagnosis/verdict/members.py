@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
@@ -23,6 +23,7 @@ from requorum.diagnosis.verdict.lineage import (
     own_id,
     unfinished_join_rollback,
 )
+from requorum.diagnosis.verdict.replacement import Replacement, find_replacements
 from requorum.diagnosis.verdict.survivor import Candidate, candidates
 from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, reached_hosts
 from requorum.diagnosis.verdict.unstarted import (
@@ -63,7 +64,9 @@ class MemberState(Enum):
     HALF_FORCED = auto()
     """A forced start began on its data and never elected a leader. It can only be forced again. Only without quorum."""
     DAMAGED = auto()
-    """Its data cannot be read, and the operator has not declared it lost."""
+    """Its data cannot be read and may have the only copy of a write. The operator has not declared it lost."""
+    REPLACED = auto()
+    """It has data, and may even be healthy, but it is removed and its host joins again (see `replacement`)."""
     NO_USABLE_DATA = auto()
     """Its host was reached, but the member cannot continue with what is there."""
     LOST = auto()
@@ -103,6 +106,8 @@ class Hosts:
     """The hosts that count as emptied, although they have bootstrapped another cluster since."""
     rejoined: frozenset[str] = frozenset()
     """The hosts that count as emptied, although they have rejoined under their old IDs since."""
+    replaced: Mapping[str, Replacement] = field(default_factory=dict)
+    """The members that have data and are replaced all the same, by host."""
 
     def having(self, *states: HostState) -> list[HostFacts]:
         """Return the facts of the reached hosts that are in one of these states."""
@@ -122,6 +127,11 @@ class Hosts:
     def healthy(self) -> list[HostFacts]:
         """The hosts that are not stale and whose member responds to a linearizable read."""
         return self.having(HostState.HEALTHY)
+
+    @property
+    def staying(self) -> list[HostFacts]:
+        """The healthy hosts whose members are not replaced."""
+        return [facts for facts in self.healthy if facts.name not in self.replaced]
 
 
 @dataclass(frozen=True)
@@ -159,7 +169,9 @@ class Quorum:
     @property
     def to_remove(self) -> list[ClassifiedMember]:
         """The members that cannot come back."""
-        return self.having(MemberState.NO_USABLE_DATA, MemberState.LOST, MemberState.NEVER_STARTED)
+        return self.having(
+            MemberState.REPLACED, MemberState.NO_USABLE_DATA, MemberState.LOST, MemberState.NEVER_STARTED
+        )
 
     @property
     def outsiders(self) -> set[str]:
@@ -222,7 +234,7 @@ class Outage:
         """The hosts of voters that could vote without their data. A stopped etcd does not start on damaged data."""
         return [
             voter.facts
-            for voter in self.having(MemberState.NO_USABLE_DATA, MemberState.DAMAGED)
+            for voter in self.having(MemberState.NO_USABLE_DATA, MemberState.DAMAGED, MemberState.REPLACED)
             if voter.facts is not None and (voter.state is MemberState.NO_USABLE_DATA or voter.facts.unit.is_running)
         ]
 
@@ -246,7 +258,8 @@ def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] =
     states |= {f.name: HostState.HEALTHY if f.api.is_healthy else HostState.DOWN for f in current}
     states |= dict.fromkeys(removed_by, HostState.STALE)
     unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
-    ranked = candidates(current, keep_tail=inventory.etcd.keep_tail)
+    ranked = [c for c in candidates(current, keep_tail=inventory.etcd.keep_tail) if c.name not in unwritten]
+    replaced = {one.host: one for one in find_replacements(inventory, reached, current, ranked)}
     restored = find_restored_cluster(reached)
     since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
     lost_survivors = find_lost_survivors(inventory, survey, current)
@@ -256,7 +269,8 @@ def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] =
         states=states,
         removed_by=removed_by,
         lost_survivors={name: lost for name, lost in lost_survivors.items() if lost.recovery >= since},
-        candidates=tuple(c for c in ranked if c.name not in unwritten),
+        candidates=tuple(replace(c, fault=replaced[c.name].reason) if c.name in replaced else c for c in ranked),
+        replaced=replaced,
         join_rollback=unfinished_join_rollback(current),
         bootstrapped=frozenset(bootstrapped),
     )
@@ -264,7 +278,7 @@ def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] =
 
 def classify_quorum(hosts: Hosts) -> Quorum:
     """Classify the members that the running cluster lists. At least one host must be healthy."""
-    inventory, survey, healthy = hosts.inventory, hosts.survey, hosts.healthy
+    inventory, survey, healthy = hosts.inventory, hosts.survey, hosts.staying or hosts.healthy
     leader = next((f for f in healthy if f.api.status and f.api.status.leader == f.api.status.member_id), healthy[0])
     anchor = next(iter([f for f in healthy if f.own_marker] or [f for f in healthy if f.forced_by]), leader)
     listed = {f.name: f.api.members for f in healthy if f.api.members is not None}[anchor.name]
@@ -277,6 +291,9 @@ def classify_quorum(hosts: Hosts) -> Quorum:
             return MemberState.NEVER_STARTED
         if facts is None:
             return _unreached_state(member, host, hosts)
+        # A host that still has a removed member's data may already be listed as a new member.
+        if host in hosts.replaced and own_id(facts) in (None, member.id):
+            return MemberState.REPLACED
         if hosts.states[host] is HostState.HEALTHY:
             return MemberState.HEALTHY
         if not member.client_urls and not facts.is_discarded:
@@ -309,11 +326,11 @@ def classify_quorum(hosts: Hosts) -> Quorum:
 def classify_outage(hosts: Hosts) -> Outage:
     """Classify the voters that the newest WAL lists. There must be at least one candidate."""
     inventory, ranked = hosts.inventory, hosts.candidates
-    newest = max([c for c in ranked if not c.half_forced] or ranked, key=lambda c: c.last)
+    newest = max([c for c in ranked if not c.half_forced] or ranked, key=lambda c: (c.last, not c.fault))
     survey, stale_copies = (hosts.survey, []) if newest.refusal else drop_stale_copies(hosts.survey, newest)
     voters = [member for member in newest.members if not member.is_learner]
     by_id = {c.node_id: c for c in ranked}
-    with_data = [by_id[member.id] for member in voters if member.id in by_id]
+    with_data = [by_id[member.id] for member in voters if member.id in by_id and not by_id[member.id].fault]
     intact = frozenset(c.name for c in with_data if not c.half_forced)
     half_forced = frozenset(c.name for c in with_data if c.half_forced)
     data = next(facts.data for facts in hosts.current if facts.name == newest.name and facts.data is not None)
@@ -324,6 +341,8 @@ def classify_outage(hosts: Hosts) -> Outage:
             return MemberState.NEVER_STARTED
         if facts is None:
             return _unreached_state(member, host, hosts)
+        if host in hosts.replaced:
+            return MemberState.REPLACED
         if host in half_forced:
             return MemberState.HALF_FORCED
         if host in intact:

@@ -47,6 +47,7 @@ from requorum.diagnosis.wording import (
     RERUN,
     as_sentence,
     command,
+    etcdctl,
     lines,
     member_names,
     names_of,
@@ -158,7 +159,8 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
 def quorum_of_other_cluster(quorum: Quorum) -> list[Problem]:
     """Refuse if data on a host contradicts the running cluster."""
     hosts, superseded = quorum.hosts, find_superseded(quorum.hosts.reached)
-    others = [facts for facts in hosts.reached if facts.name not in superseded]
+    given_up = {*superseded, *(name for name, one in hosts.replaced.items() if one.is_confirmed)}
+    others = [facts for facts in hosts.reached if facts.name not in given_up]
     return foreign_cluster.foreign_cluster_with_quorum(quorum.anchor, quorum.listed, others, hosts.removed_by)
 
 
@@ -177,7 +179,7 @@ def corrupt_alarm(quorum: Quorum) -> list[Problem]:
             "alarm-corrupt",
             "",
             f"The CORRUPT alarm is raised, so members have different data. Reported by {', '.join(reporting)}.",
-            "Find out which members have your data before you restart any of them.",
+            _corrupt_remedy(quorum),
         )
     ]
 
@@ -218,6 +220,23 @@ def sender_has_lost_its_directory(quorum: Quorum) -> list[Problem]:
     if not quorum.failed and not quorum.joiners:
         return []
     return deleted_data.problems_before_join(quorum.anchor, quorum.leader, quorum.hosts.healthy)
+
+
+def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
+    """Refuse to replace healthy members that the quorum needs, unless the operator lets it shrink to a survivor."""
+    hosts, staying = quorum.hosts, [facts.name for facts in quorum.hosts.staying]
+    leaving = [facts for facts in hosts.healthy if facts.name not in staying]
+    remaining = set(quorum.listed.voters) - {one.member for one in quorum.to_remove}
+    can_shrink = len(staying) > len(remaining) // 2
+    if not leaving or len(staying) >= quorum.listed.quorum or (can_shrink and hosts.inventory.etcd.survivor in staying):
+        return []
+    summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
+    remedy = "Add a member, or recover any failed one without `--replace`. Then replace one member at a time."
+    if can_shrink:
+        remedy += (
+            f"\nTo let the cluster shrink until the hosts have rejoined, {rerun_with(Decisions(survivor=staying[0]))}."
+        )
+    return [Problem("quorum-depends-on-replaced-member", "", summary, remedy)]
 
 
 def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
@@ -283,9 +302,10 @@ def dropped_voter_may_be_running(hosts: Hosts) -> list[Problem]:
 
 def no_usable_data(hosts: Hosts) -> list[Problem]:
     """Refuse if there is nothing to recover from."""
-    if hosts.candidates or hosts.join_rollback is not None:
-        return []
     current = hosts.current
+    damaged = {facts.name for facts in current if facts.data is not None and facts.data.is_damaged}
+    if any(one.name not in damaged for one in hosts.candidates) or hosts.join_rollback is not None:
+        return []
     summary = lines(
         "No reached host has readable member data.",
         *(f"{facts.name}: {as_sentence(describe_unusable_data(facts))}" for facts in current),
@@ -313,8 +333,9 @@ def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
 
 
 def damaged_data(outage: Outage) -> list[Problem]:
-    """Refuse while data is unreadable."""
-    return [_damaged_data_problem(f) for f in outage.hosts.current if has_damaged_data(f, outage.hosts.inventory)]
+    """Refuse while data is unreadable, unless the other members are known to have its writes."""
+    in_doubt = [facts for facts in outage.hosts.current if facts.name not in outage.hosts.replaced]
+    return [_damaged_data_problem(facts) for facts in in_doubt if has_damaged_data(facts, outage.hosts.inventory)]
 
 
 def data_in_wrong_place(outage: Outage) -> list[Problem]:
@@ -431,6 +452,18 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
     }
 
 
+def _corrupt_remedy(quorum: Quorum) -> str:
+    """Return what to do about an alarm that no repair has taken on."""
+    if len(quorum.hosts.healthy) == 1:
+        keep = Decisions(survivor=quorum.anchor.name)
+        return f"There is no other member to compare with. To keep this data and disarm the alarm, {rerun_with(keep)}."
+    return lines(
+        "Find out which members have your data before you restart any of them.",
+        "If NOSPACE is raised too, stop the clients, disarm both alarms, and rerun to compare the members:",
+        etcdctl(quorum.anchor.conf, "alarm disarm"),
+    )
+
+
 def _damaged_data_problem(facts: HostFacts) -> Problem:
     return Problem(
         "data-damaged",
@@ -472,6 +505,7 @@ BEFORE_MEMBERSHIP_CHANGE: Sequence[Rule[Quorum]] = (
     member_needs_operator,
     sender_has_lost_its_directory,
     quorum_depends_on_slow_member,
+    quorum_depends_on_replaced_member,
     moved_member_still_voting,
 )
 """All are applied. An objection leaves the verdict as it is, but stops the run."""

@@ -59,11 +59,15 @@ class Candidate:
     tail: Tail | None
     leader_lost: float | None
     """When the member lost its leader, in Unix time."""
+    fault: str = ""
+    """Why the member has to be replaced. Its WAL still shows what another survivor would lose."""
 
     @property
     def refusal(self) -> str:
         """Why this member must not be the survivor; empty if it may."""
         own = next((m for m in self.members if m.id == self.node_id), None)
+        if self.fault:
+            return self.fault
         if own is None:
             return "It was removed and is not in its own member list, so etcd would panic."
         if own.is_learner:
@@ -242,7 +246,7 @@ def _survivor_behind(
         gain = "That avoids this loss." if complete else "It has the most data of the members that can be forced."
         recommended = Decisions(survivor=best_eligible.name, accept_loss=not complete)
         options.append(f"To use {best_eligible.name}, {rerun_with(recommended)}. {gain}")
-    if newest.refusal and chosen.revision < newest.revision:
+    if newest.refusal and not newest.fault and chosen.revision < newest.revision:
         options += [
             f"To keep the data of {newest.name} (revision {newest.revision}), leave it as it is. "
             "Ask for help, or restore the cluster from a copy of its member/snap/db:",

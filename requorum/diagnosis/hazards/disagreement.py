@@ -1,0 +1,105 @@
+"""Decide whose data is kept when the members of one running cluster differ, or etcd has raised the CORRUPT alarm.
+
+Invariant: the data of a majority of the voters is kept, unless the operator names a survivor. A member that has applied
+more writes than the kept ones is replaced only if the loss is accepted, and so is a majority.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
+from requorum.diagnosis.verdict.replacement import recorded_reasons
+from requorum.diagnosis.wording import lines, rerun_with
+from requorum.facts.agreement import Agreement
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+
+DIFFERS = "Its data differs from that of the members that stay."
+HAS_MORE = "Its data differs, and may include writes that the members that stay lack."
+NOT_COMPARED = "It is down while the CORRUPT alarm is raised, so its data cannot be compared."
+
+
+@dataclass(frozen=True)
+class Disagreement:
+    """What is done about members that differ."""
+
+    hosts: tuple[str, ...]
+    """The healthy hosts."""
+    evidence: tuple[str, ...]
+    rejected: Mapping[str, str] = field(default_factory=dict)
+    """The reason for each host whose member is replaced."""
+    problems: tuple[Problem, ...] = ()
+
+
+def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Disagreement | None:
+    """Return the decision; None if there is nothing to repair, or if the members could not be compared."""
+    healthy = [facts for facts in reached if facts.api.is_healthy]
+    groups, has_alarm = _groups(inventory, healthy), bool(hosts_with_alarm(healthy, CORRUPT))
+    if len(groups) < (1 if has_alarm else 2) or (has_alarm and hosts_with_alarm(healthy, NOSPACE)):
+        return None
+    hosts, named = tuple(facts.name for facts in healthy), inventory.etcd.survivor
+    evidence = (*["The CORRUPT alarm is raised."] * has_alarm, *_describe(groups))
+    voters = sum(not member.is_learner for member in healthy[0].members)
+    majority = groups[0] if len(groups[0].hosts) > voters // 2 else None
+    kept = next((group for group in groups if named in group.hosts), majority)
+    if kept is None:
+        return Disagreement(hosts, evidence, problems=(_no_majority(hosts),))
+    others = [group for group in groups if group != kept]
+    richer = [name for group in others if group == majority or group.ahead_of & set(kept.hosts) for name in group.hosts]
+    rejected = {name: HAS_MORE if name in richer else DIFFERS for group in others for name in group.hosts}
+    if has_alarm:
+        rejected |= {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
+    is_undecided = richer and not inventory.etcd.accept_loss
+    return Disagreement(hosts, evidence, rejected, (_may_lose(kept, richer),) if is_undecided else ())
+
+
+def _groups(inventory: Inventory, healthy: Sequence[HostFacts]) -> list[Agreement]:
+    """Return the groups, largest first. Nothing vouches for a single member, unless the operator has chosen it."""
+    if len(healthy) == 1 and (status := healthy[0].api.status):
+        is_chosen = inventory.etcd.survivor == healthy[0].name or recorded_reasons(healthy)
+        return [Agreement((healthy[0].name,), status.revision)] if is_chosen else []
+    groups = {facts.agreement for facts in healthy if facts.agreement}
+    return sorted(groups, key=lambda group: (-len(group.hosts), group.hosts))
+
+
+def _describe(groups: Sequence[Agreement]) -> list[str]:
+    if len(groups) == 1:
+        return ["No difference was found between the members that respond."]
+    return [
+        f"The members have {len(groups)} different versions of the data.",
+        *(
+            lines(f"Version {number} is on {', '.join(one.hosts)}, at revision {one.revision}.", *one.differences)
+            for number, one in enumerate(groups, 1)
+        ),
+    ]
+
+
+def _no_majority(hosts: Sequence[str]) -> Problem:
+    return Problem(
+        "members-differ",
+        "",
+        "No majority of the members has the same data, so Requorum cannot tell which data is right.",
+        lines(
+            f"Read the differing keys on {', '.join(hosts)}, and choose the host whose data is right.",
+            "Then rerun with `--survivor HOST`. The members that differ from it are backed up and replaced.",
+        ),
+    )
+
+
+def _may_lose(kept: Agreement, richer: Sequence[str]) -> Problem:
+    accept, names = Decisions(accept_loss=True), ", ".join(kept.hosts)
+    return Problem(
+        "diverged-member-ahead",
+        "",
+        f"{', '.join(richer)} may have acknowledged writes that are missing on {names}.",
+        lines(
+            f"To keep the data of {names}, {rerun_with(accept)}. The other data is backed up.",
+            f"To keep that of {richer[0]} instead, {rerun_with(Decisions(survivor=richer[0], accept_loss=True))}.",
+        ),
+        accept,
+    )

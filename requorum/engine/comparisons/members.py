@@ -1,0 +1,171 @@
+"""Group the healthy members by their data, while clients may be writing. Changes nothing.
+
+A linearizable read returns at least the revision that any member has reported before. A member that returns less has
+skipped writes. The others are compared by their hashes at one revision.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import combinations
+from typing import NamedTuple, TypeVar
+
+from requorum import progress
+from requorum.diagnosis.preflight.capacity import database_bytes
+from requorum.engine.comparisons.hashes import hash_keys, hash_store, page_bounds
+from requorum.engine.comparisons.keys import KEYS_SHOWN
+from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
+from requorum.facts.agreement import Agreement
+from requorum.facts.api import Hash
+from requorum.facts.host import HostFacts
+from requorum.facts.key_pages import PAGES, encode_bounds
+from requorum.facts.shell import CTL, PROBE
+from requorum.remote import Remote, RemoteError
+
+Found = TypeVar("Found")
+
+_ATTEMPTS = 4
+_PAGES_FETCHED = 3
+_FAILURES = (RemoteError, ValueError, LookupError)
+
+
+class _Record(NamedTuple):
+    revision: int
+    version: int
+    value: str
+    lease: int
+
+
+def compare_members(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+    """Return the healthy members' facts with `agreement`; nothing if they are not one cluster or cannot be compared.
+
+    A difference counts only if it is found twice, because a compaction can spoil a hash.
+    """
+    statuses = {name: f.api.status for name, f in reached.items() if f.api.is_healthy and f.api.status}
+    clusters = {(one.cluster_id, frozenset(m.id for m in reached[name].members)) for name, one in statuses.items()}
+    if len(statuses) < 2 or len(clusters) > 1:
+        return {}
+    members, earlier = _Members(remotes, reached), None
+    now = {name: status.revision for name, status in statuses.items()}
+    for _ in range(_ATTEMPTS):
+        with suppress(*_FAILURES):
+            before, now = now, _each(list(now), members.revision)
+            groups = sorted(members.groups(before, now), key=lambda group: (-len(group.hosts), group.hosts))
+            split = [group.hosts for group in groups]
+            if len(split) == 1 or split == earlier:
+                at = now if now == before else dict.fromkeys(now, min(now.values()))
+                groups = members.with_differences(groups, at)
+                return {name: replace(reached[name], agreement=group) for group in groups for name in group.hosts}
+            earlier = split
+    return {}
+
+
+def _each(names: Sequence[str], read: Callable[[str], Found]) -> dict[str, Found]:
+    with ThreadPoolExecutor(max_workers=len(names)) as pool:
+        return dict(zip(names, pool.map(read, names), strict=True))
+
+
+@dataclass(frozen=True)
+class _Members:
+    remotes: Mapping[str, Remote]
+    facts: Mapping[str, HostFacts]
+
+    def revision(self, name: str) -> int:
+        return int(json.loads(self._run(name, f"ctl get --consistency=l {PROBE} -w json"))["header"]["revision"])
+
+    def groups(self, before: Mapping[str, int], now: Mapping[str, int]) -> Iterator[Agreement]:
+        """Yield the groups, given two successive readings of each member's revision."""
+        behind = list(now)
+        while behind:
+            revision = max(min(before[name], now[name]) for name in behind)
+            level, behind = [n for n in behind if now[n] >= revision], [n for n in behind if now[n] < revision]
+            hashes = self._hashes(level, revision)
+            for value in set(hashes.values()):
+                yield Agreement(tuple(name for name in level if hashes[name] == value), revision, frozenset(behind))
+
+    def _hashes(self, names: Sequence[str], revision: int) -> dict[str, Hash]:
+        """Return etcd's own hashes if they are comparable, and otherwise checksums of the keys."""
+        remotes, facts = self.remotes, self.facts
+        if all(facts[name].supports_hash for name in names):
+            with suppress(UnexpectedOutputError):
+                found = _each(names, lambda name: hash_store(remotes[name], facts[name], revision, or_current=False))
+                if len({one.compact_revision for one in found.values()}) == 1:
+                    return found
+        bounds = page_bounds(remotes[names[0]], facts[names[0]])
+        return _each(names, lambda name: hash_keys(remotes[name], facts[name], revision, bounds))
+
+    def with_differences(self, groups: Sequence[Agreement], revisions: Mapping[str, int]) -> list[Agreement]:
+        """Add the differing keys, and what they show about skipped writes. Clients can hide a small lag in revisions."""
+        found, largest = {group.hosts[0]: group for group in groups}, groups[0].hosts[0]
+        for first, second in combinations(found, 2):
+            try:
+                keys = self._differing_pages((first, second), revisions)
+            except _FAILURES:
+                found[second] = replace(found[second], differences=("The keys could not be listed.",))
+                continue
+            if first == largest:
+                found[second] = replace(found[second], differences=_describe(keys[second], keys[first], first))
+            for one, other in ((first, second), (second, first)):
+                if any(_is_later(record, keys[other].get(key)) for key, record in keys[one].items()):
+                    found[one] = replace(found[one], ahead_of=found[one].ahead_of | set(found[other].hosts))
+        return list(found.values())
+
+    def _differing_pages(self, two: Sequence[str], revisions: Mapping[str, int]) -> dict[str, dict[bytes, _Record]]:
+        """Return each member's keys in the first pages that differ. No other page is transferred."""
+        bounds = encode_bounds(page_bounds(self.remotes[two[0]], self.facts[two[0]]))
+
+        def pages(through: str) -> dict[str, str]:  # Each page is one line.
+            return _each(two, lambda n: self._run(n, f"{PAGES}PATIENCE=60s\npages {revisions[n]} | {through}", bounds))
+
+        sums = [text.splitlines() for text in pages("SHELL=/bin/sh split -l 1 --filter=cksum").values()]
+        numbers = [number for number, (one, other) in enumerate(zip(*sums, strict=True), 1) if one != other]
+        keys: dict[str, dict[bytes, _Record]] = {name: {} for name in two}
+        for number in numbers[:_PAGES_FETCHED]:
+            for name, text in pages(f"sed -n {number}p").items():
+                keys[name] |= _parse_page(text)
+        return keys
+
+    def _run(self, name: str, script: str, stdin: bytes | None = None) -> str:
+        """Return the output of a script. It has keys and values, so it is not recorded."""
+        seconds = progress.seconds_for(5 * database_bytes(self.facts[name]), base=90)
+        result = self.remotes[name].run(f"{CTL}set -o pipefail\n{script}", seconds=seconds, stdin=stdin)
+        if result.exit != 0:
+            raise unexpected_answer(self.remotes[name], "the member's keys", result.stderr)
+        return result.stdout
+
+
+def _parse_page(text: str) -> dict[bytes, _Record]:
+    listed, _ = json.JSONDecoder().raw_decode(text.partition('"kvs":')[2] or "[]")
+    return {
+        base64.b64decode(one["key"]): _Record(
+            one["mod_revision"], one["version"], one.get("value", ""), one.get("lease", 0)
+        )
+        for one in listed
+    }
+
+
+def _is_later(record: _Record, other: _Record | None) -> bool:
+    """Return whether two members have stored the same write, and the first under a higher revision."""
+    return other is not None and record[1:] == other[1:] and record.revision > other.revision
+
+
+def _describe(own: Mapping[bytes, _Record], other: Mapping[bytes, _Record], other_host: str) -> tuple[str, ...]:
+    """Describe the keys that differ, oldest first: one skipped write shifts the revisions of all later ones."""
+    found = []
+    for key in own.keys() | other.keys():
+        mine, theirs = own.get(key), other.get(key)
+        if mine == theirs:
+            continue
+        if mine is None or theirs is None:
+            how = f"not on {other_host}" if mine else f"missing, but present on {other_host}"
+        else:
+            what = "value" if mine.value != theirs.value else "revision or lease"
+            how = f"another {what} than on {other_host}"
+        found.append((min(one.revision for one in (mine, theirs) if one), f"{repr(key[:200])[2:-1]}: {how}"))
+    shown = [text for _, text in sorted(found)[:KEYS_SHOWN]] + ["and more"] * (len(found) > KEYS_SHOWN)
+    return tuple(shown) or (f"The current keys equal those on {other_host}, but their history differs.",)

@@ -1,0 +1,108 @@
+"""Replace members that have data: those that crash on it, differ from the others, or were named with --replace.
+
+The ordinary steps fence these hosts, remove their members and let them rejoin. The steps here add what a member needs
+that may still be running.
+"""
+
+from __future__ import annotations
+
+from requorum.api import (
+    COPY_ADVICE,
+    QUORUM,
+    Cluster,
+    Host,
+    Role,
+    Roles,
+    action,
+    check_copy_complete,
+    copy_data,
+    has_alarm,
+    operations,
+    postcondition,
+    precondition,
+    record_backup,
+    require,
+    role,
+    step,
+    wait_for,
+)
+
+
+@role
+def replaced(roles: Roles) -> set[str]:
+    """Select the hosts whose members are replaced."""
+    return {one.host for one in roles.diagnosis.replaced} & set(roles.diagnosis.others)
+
+
+@role
+def replaced_voting(roles: Roles) -> set[str]:
+    """Select those of them whose members are still part of the quorum."""
+    return {name for name in roles.hosts(replaced) if roles.reached[name].api.is_healthy}
+
+
+@role
+def outnumbered_survivor(roles: Roles) -> set[str]:
+    """Select the survivor if the members that stay are too few for a quorum of the present members."""
+    found = roles.diagnosis
+    listed = roles.reached[found.survivor].api.members if roles.hosts(replaced_voting) else None
+    return {found.survivor} if listed and len(found.members) < listed.quorum else set()
+
+
+@role
+def alarmed_survivor(roles: Roles) -> set[str]:
+    """Select the survivor if the CORRUPT alarm is raised, or if etcd may raise it while a diverged member still runs."""
+    survivor = roles.hosts(Role.HEALTHY_SURVIVOR)
+    return {name for name in survivor if has_alarm(roles.reached[name], "CORRUPT") or roles.hosts(replaced_voting)}
+
+
+@step(29.1, "Hand over any leadership", on=replaced_voting, when=QUORUM, stage="3 remove members")
+def test_hand_over_leadership(host: Host, cluster: Cluster) -> None:
+    """A leader sends its own database to members that lag or join. A handover also spares clients an election."""
+    with precondition("the members that stay are healthy"):
+        wait_for(lambda: unhealthy_members(cluster), [], timeout=15)
+    handover = operations.membership.hand_over_leadership(host.facts, cluster.survivor.surveyed)
+    with action("move the leadership to the survivor, if this member has it") as executor:
+        executor.apply(handover)
+    if handover:
+        with postcondition("this member is not the leader"):
+            assert host.etcd.status.leader != host.facts.member_id
+
+
+@step(29.2, "Remove the members while they still vote", on=outnumbered_survivor, when=QUORUM, stage="3 remove members")
+def test_remove_while_voting(host: Host, cluster: Cluster) -> None:
+    """Fencing them first would cost the quorum. Each removal shrinks the quorum instead, and failed members go first."""
+    voting = {cluster.member(name).surveyed.member_id for name in cluster.run.hosts(replaced_voting)}
+    with action("remove the members, one at a time") as executor:
+        in_order = sorted(cluster.diagnosis.removals, key=lambda member: member.id in voting)
+        executor.apply(operations.membership.remove(host.facts, in_order))
+    with postcondition("the members that stay are healthy"):
+        wait_for(lambda: unhealthy_members(cluster), [], timeout=30)
+
+
+@step(30.2, "Back up the replaced member's data", on=replaced, when=QUORUM, parallel=True, stage="3 remove members")
+def test_back_up_replaced_data(host: Host, cluster: Cluster) -> None:
+    """The files keep changing while etcd runs or restarts, so they are copied after the fence. They may be damaged."""
+    with action("copy the data directory and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+        copy_data(executor, host, cluster)
+    with postcondition("the copy contains the WAL, if the member has one"):
+        require(check_copy_complete(cluster, host.etcd))
+        record_backup(cluster.backup.data(host.facts), None, "the replaced member's files")
+
+
+@step(31.5, "Disarm any CORRUPT alarm", on=alarmed_survivor, when=QUORUM, stage="3 remove members")
+def test_disarm_corrupt(host: Host, cluster: Cluster) -> None:
+    """The members that differed are removed, so the cluster can accept writes while their hosts rejoin."""
+    with precondition("the remaining members have the same hash", after=31, otherwise="Rerun to compare them again."):
+        wait_for(lambda: cluster.differing(cluster.diagnosis.members), [], timeout=15)
+    with action("disarm the CORRUPT alarm, if it is raised") as executor:
+        executor.apply(operations.membership.disarm_corrupt(host.facts))
+    with postcondition("the CORRUPT alarm is not raised"):
+        assert not has_alarm(host.etcd.read_facts("api"), "CORRUPT")
+
+
+# The details of the steps above
+
+
+def unhealthy_members(cluster: Cluster) -> list[str]:
+    """Return the members that stay and do not serve a linearizable read now."""
+    return [name for name in cluster.diagnosis.members if not cluster.member(name).is_healthy()]

@@ -1,0 +1,123 @@
+"""Replace members that crash on their data, differ from the others, or are named with --replace."""
+
+from __future__ import annotations
+
+import pytest
+
+from lab import Lab, wait
+from lab.kubelet import MANIFESTS
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import assert_never_forced, change_a_value, healthy_with_writes, refused, start, stop
+from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.restores import assert_refused, kill_after, run_unchanged
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
+from tests.rehearsal.steady_load import unexpected_errors
+from tests.rehearsal.test_degraded import Clients
+
+pytestmark = pytest.mark.full
+
+DB = "/var/lib/etcd/member/snap/db"
+CRASHES = "etcd crashes on its data"
+
+
+def zero_pages(text: str) -> str:
+    """Return a script that wipes every page of the database that contains a text."""
+    return f"""for at in $(grep -abo '{text}' {DB} | cut -d: -f1); do
+  dd if=/dev/zero of={DB} bs=4096 seek=$((at / 4096)) count=1 conv=notrunc status=none
+done"""
+
+
+def wait_for_log(lab: Lab, host: str, text: str, log: str = "journalctl -u etcd") -> None:
+    wait.until(lambda: text in lab.run(host, f"{log} | grep -a '{text}' || true").stdout, f"etcd logs {text}", 90, 0.5)
+
+
+def tear_a_page(lab: Lab, host: str) -> None:
+    stop(lab, [host])
+    lab.run(host, zero_pages("value 7 "))
+    start(lab, [host])
+    wait_for_log(lab, host, "panic: ")
+
+
+def assert_repaired(lab: Lab, done: Done, verdict: str, *says: str) -> None:
+    print(done.output)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members", *says])
+    assert_never_forced(done)
+    assert left_behind(lab) == []
+
+
+def test_crashing_members_are_replaced_under_load(lab3: Lab) -> None:
+    healthy_with_writes(lab3)
+    lab3.lead("etcd-0")
+    tear_a_page(lab3, "etcd-2")
+    assert CRASHES in run(lab3, "checks/").flat
+    kill_after(lab3, "test_back_up_replaced_data[etcd-2.example.com] change 1")
+    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="degraded")
+    start(lab3, ["etcd-2"])
+    clients = Clients(lab3, ["etcd-2"])
+    with clients.load:
+        kill_after(lab3, "RemoveMember")
+        assert_repaired(lab3, run(lab3), "unfinished", CRASHES)
+    assert unexpected_errors(clients.load.puts) == []
+    clients.assert_no_write_lost()
+
+    lab3.run("etcd-2", "systemctl stop etcd && cp -a /var/lib/etcd/member /root/old && systemctl start etcd")
+    lab3.wait_healthy()
+    writes = written(lab3, 20)
+    lab3.run("etcd-2", "systemctl stop etcd && rm -r /var/lib/etcd/member && mv /root/old /var/lib/etcd/member")
+    start(lab3, ["etcd-2"])
+    wait_for_log(lab3, "etcd-2", "panic: tocommit")
+    assert_repaired(lab3, run(lab3), "degraded", CRASHES, "tocommit")
+    assert_cluster_complete(lab3, writes)
+
+
+def test_a_crashing_member_does_not_count_for_a_quorum(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
+    tear_a_page(lab3, "etcd-2")
+    lab3.power_off("etcd-1")
+    done = run(lab3, "--lost", "etcd-1.example.com")
+    assert (done.summary["verdict"], done.summary["survivor"]) == ("lost", "etcd-0.example.com"), done.output
+    assert "2 of 3 members" in done.flat, done.output
+    assert_cluster_complete(lab3, writes, ["etcd-0", "etcd-2"])
+
+
+def test_a_diverged_leader_is_replaced_under_load(labs: Labs) -> None:
+    lab = labs(release="trixie")
+    writes = healthy_with_writes(lab)
+    change_a_value(lab, "etcd-2")
+    lab.lead("etcd-2")
+    clients = Clients(lab, ["etcd-2"])
+    with clients.load:
+        says = ["another value than on etcd-0.example.com", "etcdctl move-leader"]
+        assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="degraded", says=says)
+        kill_after(lab, "test_back_up_replaced_data[etcd-2.example.com] change 1")
+        assert_repaired(lab, run(lab), "degraded", "Its data differs")
+        assert_repaired(lab, run(lab, "--replace", "etcd-2.example.com"), "degraded", "named with `--replace`")
+    assert unexpected_errors(clients.load.puts) == []
+    clients.assert_no_write_lost()
+    assert_cluster_complete(lab, writes)
+
+
+def test_without_a_majority_the_operator_names_the_survivor(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
+    two = ("--replace", "etcd-1.example.com", "--replace", "etcd-2.example.com")
+    assert_refused(run_unchanged(lab3, *two), "A quorum needs 2, and 1 would be left")
+    change_a_value(lab3, "etcd-2")
+    lab3.run("etcd-0", f"systemctl stop etcd && sed -i 's/value 5 /value 6 /g' {DB} && systemctl start etcd")
+    lab3.wait_healthy()
+    refused(lab3, "unproven", ["3 different versions", "--survivor HOST"], of_all=True)
+    kill_after(lab3, "RemoveMember", "--survivor", "etcd-1.example.com")
+    assert_repaired(lab3, run(lab3), "degraded")
+    assert_cluster_complete(lab3, writes)
+
+
+def test_a_crashing_kubeadm_member_is_replaced(labs: Labs) -> None:
+    lab = labs(topology="kubeadm", kubernetes=VERSION)
+    objects = create(lab, "cp-0", "torn", 60)
+    lab.run("cp-2", f"mv {MANIFESTS}/etcd.yaml /root/")
+    wait.until(lambda: not lab.run("cp-2", "pidof etcd || true").stdout.strip(), "etcd stops", 90, 0.5)
+    lab.run("cp-2", f"{zero_pages('/torn-10')}\nmv /root/etcd.yaml {MANIFESTS}/")
+    wait_for_log(lab, "cp-2", "panic: ", "cat /var/log/pods/kube-system_etcd-*/etcd/*.log")
+    done = run(lab)
+    print(done.output)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=[CRASHES, "3 of 3 members"])
+    assert_control_plane(lab, objects)
