@@ -195,6 +195,8 @@ def assert_outcome(done: Done, *, exit: int, outcome: str, verdict: str, says: I
     assert found == (outcome, exit, verdict, ""), done.output
     assert (f"\nverdict   {verdict}" in done.output) == bool(verdict), done.output
     heading = "SKIPPED" if exit == 5 else _HEADINGS.get(outcome, outcome.upper())
+    if outcome == "recovered" and "This run will repair cluster" in done.flat:
+        heading = "REPAIRED"
     # If the survey fails, the last block is the only one.
     assert f"\n\n{heading} " in f"\n{done.output}", f"expected the last block to start with {heading}:\n{done.output}"
     for phrase in says:

@@ -145,7 +145,7 @@ def test_lines_left_in_the_inventory_never_discard_the_original() -> None:
     """This time the named host is the one that was emptied, and its new cluster has even overtaken the original."""
     found = diagnose(ACCEPTING, survey(serving(0, new(0, [0], revision=500)), stopped(1, old(1)), stopped(2, old(2))))
     assert (found.may_continue, codes(found)[0]) == (False, REFUSAL)
-    assert f"survivor: {name(1)}" in advice(found)
+    assert f"--survivor {name(1)}" in advice(found)
 
 
 @pytest.mark.parametrize(
