@@ -177,6 +177,14 @@ def start_advice_restores_the_real_cluster(case: Case) -> Iterator[str]:
             yield from _served(case, runs | set(more))
 
 
+def every_start_keeps_the_real_cluster(case: Case) -> Iterator[str]:
+    """This holds whichever of the started members exit again."""
+    runs = {n for n in case.world.reached if case.world.seen[n] == RUNNING and name(n) not in case.found.others}
+    for many in range(1, len(case.found.to_start) + 1):
+        for started in combinations(map(number_of, case.found.to_start), many):
+            yield from _served(case, runs | set(started))
+
+
 def _served(case: Case, running: set[int]) -> Iterator[str]:
     hosts, serving = case.world.state.hosts, set[int]()
     known = frozenset[Entry]().union(*(case.held(n) for n in case.world.reached))
@@ -301,7 +309,19 @@ def violations_in(
         case = Case(here, quorums, read, diagnose(here.inventory, read), only_recoveries)
         invariants = (*INVARIANTS, *COSTLY) if count % costly_each == 0 else INVARIANTS
         violations += [f"{one.__name__}: {here}: {violation}" for one in invariants for violation in one(case)]
+        violations += _violations_with_starts(case)
     return violations
+
+
+def _violations_with_starts(case: Case) -> Iterator[str]:
+    """Yield the violations of a run that starts stopped members, where one without those steps refuses."""
+    if case.found.acts or case.found.verdict not in (Verdict.RESTARTABLE, Verdict.DEGRADED):
+        return
+    read = {host: replace(f, may_start=True) if isinstance(f, HostFacts) else f for host, f in case.survey.items()}
+    case = replace(case, found=diagnose(case.world.inventory, read))
+    if case.found.acts:
+        for one in (*INVARIANTS, every_start_keeps_the_real_cluster):
+            yield from (f"with starts, {one.__name__}: {case.world}: {violation}" for violation in one(case))
 
 
 def test_every_world_after_one_event() -> None:
