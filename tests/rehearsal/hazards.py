@@ -300,6 +300,11 @@ def _filter(lab: Lab, host: str, chains: Iterable[str]) -> None:
     shell.run(["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", table])
 
 
+def remove_ca_key(lab: Lab) -> None:
+    """Keep Requorum from replacing certificates."""
+    lab.run(lab.hosts[0], "rm /etc/etcd/ca/ca.key")
+
+
 def reissue_certificates(
     lab: Lab,
     host: str,

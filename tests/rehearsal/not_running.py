@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import timedelta
 
 from lab import Lab, wait
-from tests.rehearsal.hazards import reissue_certificates, stop, take_port, write_conf
+from tests.rehearsal.hazards import reissue_certificates, remove_ca_key, stop, take_port, write_conf
 
 PAST = timedelta(days=-1)
 
@@ -44,11 +44,13 @@ def _full_disk(lab: Lab) -> None:
 
 
 def _expired_server(lab: Lab) -> None:
+    remove_ca_key(lab)
     for host in lab.hosts:  # etcd rereads the certificate for each connection
         reissue_certificates(lab, host.short, ["server"], ends=PAST)
 
 
 def _expired_peer(lab: Lab) -> None:
+    remove_ca_key(lab)
     reissue_certificates(lab, "etcd-1", ["peer"], ends=PAST)
     lab.run("etcd-1", "systemctl restart --no-block etcd")
 

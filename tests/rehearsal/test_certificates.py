@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from lab import Lab, checksums, masters
 from lab.spec import IN_CONTAINERS, ON_MASTERS, Host
 from lab.writer import Write
-from tests.rehearsal.hazards import edited, line_of
+from tests.rehearsal.hazards import edited, line_of, remove_ca_key
 from tests.rehearsal.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -225,13 +225,13 @@ def test_abort_removes_the_new_certificates(lab3: Lab) -> None:
 
 @full
 def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path: Path) -> None:
-    """A mismatched key is refused. With `certificates: make`, the files are replaced and the old ones are saved."""
+    """A damaged CA bundle is refused. With `certificates: make`, the files are replaced and the old ones are saved."""
     writes = replace_host(lab3)
     lab3.power_off(NEW)
     lab3.boot(NEW, new=True)
-    lab3.run(NEW, "cp /etc/etcd/server.key /etc/etcd/peer.key")
+    lab3.run(NEW, "echo damaged > /etc/etcd/ca.crt")
     old = lab3.run(NEW, "cat /etc/etcd/server.crt").stdout
-    assert_refused(lab3, "/etc/etcd/peer.key is not the key of /etc/etcd/peer.crt")
+    assert_refused(lab3, "/etc/etcd/ca.crt is not a PEM certificate")
     line = line_of(lab3, NEW)
     inventory = edited(lab3, tmp_path / "inventory.yaml", (line, line.replace("}", ", certificates: make}")))
     assert_recovered(lab3, run(lab3, inventory=inventory), writes)
@@ -265,6 +265,7 @@ def test_exposed_unreadable_or_missing_key_is_refused(lab3: Lab, damage: str, sa
     replace_host(lab3)
     lab3.power_off(NEW)
     lab3.boot(NEW, new=True)
+    remove_ca_key(lab3)
     lab3.run(NEW, damage)
     assert_refused(lab3, *says)
 

@@ -88,13 +88,13 @@ def joiner(tmp_path: Path) -> Node:
     return node
 
 
-def orders(signer: HostFacts, joiner: HostFacts) -> list[CertificateOrder]:
-    return certificate_orders(inventory(), {f.name: f for f in (signer, joiner)}, signer.name, [joiner.name], {})
+def orders(signer: HostFacts, joiner: HostFacts, *renewed: str) -> list[CertificateOrder]:
+    return certificate_orders(inventory(), {f.name: f for f in (signer, joiner)}, signer.name, [joiner.name], {}, renewed)
 
 
-def issue(signer: Node, joiner: Node) -> CertificateOrder:
+def issue(signer: Node, joiner: Node, *renewed: str) -> CertificateOrder:
     authority, before = signer.facts, joiner.facts
-    (order,) = orders(authority, before)
+    (order,) = orders(authority, before, *renewed)
     assert not order.problems
     joiner.apply(operations.certificates.request(before, order))
     requested = joiner.facts
@@ -148,6 +148,20 @@ def test_only_what_is_missing_is_issued(signer: Node, joiner: Node) -> None:
     assert (joiner.leaf("etcd/peer"), check_client_certificates(joiner.facts, 30)) == (peer, [])
     joiner.path(f"{PKI}/etcd/ca.crt").unlink()
     assert [path for path, _ in orders(signer.facts, joiner.facts)[0].trusted] == [f"{PKI}/etcd/ca.crt"]
+
+
+def test_a_shared_certificate_is_replaced_with_its_names_and_mode(signer: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    for key in ("CERT", "KEY"):
+        monkeypatch.setitem(SETTINGS, f"ETCD_{key}_FILE", SETTINGS[f"ETCD_PEER_{key}_FILE"])
+    folder = signer.path(f"{PKI}/etcd")
+    pki.make_certificate(folder, folder / "peer", 5, "root", "DNS:*.db.example.com", "serverAuth,clientAuth")
+    (folder / "ca.key").rename(folder / "ca-key.pem")
+    (folder / "peer.key").chmod(0o640)
+    issue(signer, signer, name(0))
+    after, leaf = signer.facts, signer.leaf("etcd/peer")
+    assert after.certificates.problems(after.conf, host_time(after)) == []
+    assert (leaf.subject.rfc4514_string(), "*.db.example.com" in certificates.names_in(leaf)) == ("CN=root", True)
+    assert (folder / "peer.key").stat().st_mode & 0o777 == 0o640
 
 
 def test_a_node_without_an_api_server_needs_no_certificate_for_one(signer: Node, joiner: Node) -> None:

@@ -1,0 +1,168 @@
+"""When expired or wrong certificates are replaced, what the new ones keep, and when the run refuses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from requorum.diagnosis.preflight.renewal import needs_restart
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.facts.ca import Ca
+from requorum.facts.ca_keys import CaKey
+from requorum.facts.certificate_requests import CertificateRequests
+from requorum.facts.certificates import Certificates
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import RepairWork
+from requorum.parsing.urls import host_of
+from requorum.procedures import inspection
+from requorum.procedures.certificates import CertificateRepair
+from requorum.procedures.registry import Procedures, repairable_faults
+from tests.unit import builders
+from tests.unit.builders import (
+    conf,
+    data,
+    emptied,
+    facts,
+    healthy,
+    inventory,
+    leaderless,
+    machine,
+    name,
+    names,
+    peer,
+    recovery_marker,
+    stopped,
+    survey,
+    unit,
+)
+from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, files, public
+
+KEY = Ca(keys=(CaKey("/etc/etcd/ca-key.pem", public("ca")),))
+LONG_AGO = NOW - timedelta(days=4000)
+
+
+@pytest.fixture(autouse=True)
+def _use_tls(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(builders, "peer", lambda n: f"https://{host_of(peer(n))}:2380")
+    monkeypatch.setattr(builders, "client", lambda n: f"https://{host_of(peer(n))}:2379")
+
+
+def valid(n: int, issuer: str = "ca") -> bytes:
+    return certificate("leaf", issuer, [host_of(peer(n)), name(n), "*.db.example.com"])
+
+
+def expired(n: int) -> Certificates:
+    return files(certificate("leaf", "ca", [host_of(peer(n)), "*.db.example.com"], begins=LONG_AGO))
+
+
+ALL_EXPIRED = {n: expired(n) for n in range(3)}
+
+
+def run_for(*hosts: HostFacts, faulty: dict[int, Certificates], ca: Ca = KEY) -> Run:
+    run = Run("plan", inventory(len(hosts)), Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
+    with_tls = [
+        replace(one, conf=conf(n, **CONF), certificates=faulty.get(n, files(valid(n)))) for n, one in enumerate(hosts)
+    ]
+    run.survey = survey(replace(with_tls[0], ca=ca), *with_tls[1:])
+    run.diagnosis = inspection._diagnose(run, Procedures(run).all)
+    run.diagnosis = CertificateRepair(run).conclude(run.diagnosis)
+    return run
+
+
+def writing(n: int) -> HostFacts:
+    return facts(n, data=replace(data(n), db=None, busy=True, error="the database cannot be read"))
+
+
+def codes(run: Run) -> set[str]:
+    return {problem.code for problem in run.current_diagnosis.problems}
+
+
+@pytest.mark.parametrize("third", [stopped, leaderless, writing])
+def test_a_member_beside_a_quorum_keeps_its_data(third: Callable[[int], HostFacts]) -> None:
+    found = run_for(healthy(0), healthy(1), third(2), faulty={2: expired(2)}).current_diagnosis
+    assert (found.acts, found.to_start, found.removals, found.others) == (True, names(2), (), ())
+
+
+@pytest.mark.parametrize(
+    ("faulty", "code", "keeps"),
+    [
+        (expired(2), "certificate-expired", True),
+        (files(valid(1)), "certificate-name-missing", True),
+        (files(valid(2), key="other"), "certificate-key-mismatch", True),
+        (files(valid(2, "other")), "certificate-untrusted", False),
+        (files(b"damaged"), "certificate-unreadable", False),
+        (files(None), "certificate-unreadable", False),
+    ],
+)
+def test_only_names_that_are_right_are_kept(faulty: Certificates, code: str, keeps: bool) -> None:
+    run = run_for(healthy(0), healthy(1), leaderless(2), faulty={2: faulty})
+    assert run.acts
+    assert {(one.code, "repairs this" in one.remedy) for one in repairable_faults(run)} == {(code, True)}
+    (order,) = run.orders()
+    common_name, entries = order.subject("peer")
+    assert common_name == ("leaf" if keeps else name(2))
+    assert {one.partition(":")[2] for one in entries} == {host_of(peer(2)), name(2), *["*.db.example.com"] * keeps}
+
+
+def test_members_that_may_have_a_quorum_get_the_same_plan_from_every_survey() -> None:
+    quiet = [facts(n, data=data(n, last=(2, 100 + n))) for n in range(3)]
+    runs = [run_for(*hosts, faulty=ALL_EXPIRED) for hosts in (quiet, [quiet[0], writing(1), writing(2)])]
+    for found in (run.current_diagnosis for run in runs):
+        assert (found.verdict, found.acts, found.others, found.settling) == (Verdict.RESTARTABLE, True, (), False)
+    first, second = ([item for one in Procedures(run).active for item in one.consequences()] for run in runs)
+    assert first == second
+
+
+def test_a_writing_member_is_never_forced_and_an_unfenced_voter_gets_nothing() -> None:
+    run = run_for(writing(0), writing(1), emptied(2), faulty=ALL_EXPIRED)
+    assert (run.current_diagnosis.verdict, run.current_diagnosis.missing) == (Verdict.RESTARTABLE, names(2))
+    assert tuple(order.host for order in run.orders()) == names(0, 1)
+
+
+def test_lost_quorum_includes_the_survivor() -> None:
+    run = run_for(leaderless(0), emptied(1), emptied(2), faulty={0: expired(0), 1: expired(1), 2: files(None)})
+    assert (run.current_diagnosis.verdict, run.acts) == (Verdict.LOST, True)
+    assert (run.hosts(CertificateRepair.role()), run.hosts(Role.NEEDS_CERTIFICATES)) == (names(0, 1), names(2))
+
+
+@pytest.mark.parametrize(
+    ("trusted", "ca", "says"),
+    [
+        (CA, Ca(), "No reachable host has the CA's key"),
+        (certificate("ca", begins=LONG_AGO), KEY, "The CA is valid from"),
+        (OTHER, KEY, "is not the certificate of /etc/etcd/ca-key.pem"),
+    ],
+    ids=["no key", "expired CA", "another CA"],
+)
+def test_refused_if_the_ca_cannot_sign(trusted: bytes, ca: Ca, says: str) -> None:
+    run = run_for(healthy(0), healthy(1), stopped(2), faulty={2: files(valid(1), trusted)}, ca=ca)
+    assert not run.acts
+    assert says in next(one.summary for one in run.current_diagnosis.problems if one.code == "ca-unavailable")
+
+
+def test_a_wrong_clock_on_the_signer_is_refused() -> None:
+    ahead = replace(leaderless(0), machine=machine(0, clock=NOW.timestamp() + 86400))
+    assert codes(run_for(ahead, healthy(1, leader=1), healthy(2, leader=1), faulty={0: expired(0)})) == {
+        "ca-clock-skew"
+    }
+
+
+def test_resumed_after_the_installation() -> None:
+    marker = replace(recovery_marker(), forces=False, repairs=(RepairWork(CertificateRepair.name, names(2)),))
+    for third, is_serving in ((leaderless(2), False), (healthy(2), True)):
+        installed = replace(third, marker=marker, issuing=CertificateRequests(True, (("peer", "x"),), True))
+        run = run_for(healthy(0, marker=marker), healthy(1), installed, faulty={})
+        assert (run.acts, run.orders(), run.current_diagnosis.joiners) == (True, [], ())
+        assert CertificateRepair(run).is_irreversible is is_serving
+
+
+def test_a_file_that_is_mounted_by_itself_needs_a_restart() -> None:
+    host = replace(facts(0), conf=conf(0, **CONF), certificates=expired(0))
+    for path, expected in (("/etc/etcd", False), ("/etc/etcd/peer.crt", True)):
+        assert needs_restart(replace(host, unit=replace(unit(), volumes=((path, path),)))) is expected
