@@ -19,6 +19,7 @@ from tests.rehearsal.hazards import (
     recovers,
     refused,
     reissue_certificates,
+    remove_ca_key,
     stop,
     take_port,
 )
@@ -30,10 +31,12 @@ CONF = "/etc/etcd/etcd.conf"
 
 
 def _expired(lab: Lab) -> None:
+    remove_ca_key(lab)
     reissue_certificates(lab, "etcd-0", ends=timedelta(days=-1))
 
 
 def _no_key(lab: Lab) -> None:
+    remove_ca_key(lab)
     lab.run("etcd-0", "rm /etc/etcd/server.key")
 
 

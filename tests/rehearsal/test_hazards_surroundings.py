@@ -25,6 +25,7 @@ from tests.rehearsal.hazards import (
     recovers,
     refused,
     reissue_certificates,
+    remove_ca_key,
     stop,
     write_conf,
 )
@@ -184,6 +185,7 @@ def test_joiner_with_another_ca_is_refused(lost: Lab, tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_joiner_with_expired_certificates_is_refused(lost: Lab) -> None:
+    remove_ca_key(lost)
     reissue_certificates(lost, "etcd-2", ends=timedelta(days=-1))
     done = refused(lost, "lost", ["etcd-2.example.com"])
     dates = r"/etc/etcd/peer\.crt expired on \d{4}-\d\d-\d\d\. The host's time is \d{4}-\d\d-\d\d"
@@ -192,6 +194,7 @@ def test_joiner_with_expired_certificates_is_refused(lost: Lab) -> None:
 
 @pytest.mark.full
 def test_joiner_whose_certificate_lacks_its_address_is_refused(lost: Lab) -> None:
+    remove_ca_key(lost)
     reissue_certificates(lost, "etcd-2", names="old-name.example.com")
     address = lost.host("etcd-2").address
     refused(lost, "lost", [f"/etc/etcd/peer.crt is not valid for {address}. Its SAN lists old-name.example.com"])

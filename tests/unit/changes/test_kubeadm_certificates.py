@@ -89,7 +89,9 @@ def joiner(tmp_path: Path) -> Node:
 
 
 def orders(signer: HostFacts, joiner: HostFacts, *renewed: str) -> list[CertificateOrder]:
-    return certificate_orders(inventory(), {f.name: f for f in (signer, joiner)}, signer.name, [joiner.name], {}, renewed)
+    return certificate_orders(
+        inventory(), {f.name: f for f in (signer, joiner)}, signer.name, [joiner.name], {}, renewed
+    )
 
 
 def issue(signer: Node, joiner: Node, *renewed: str) -> CertificateOrder:
@@ -150,7 +152,9 @@ def test_only_what_is_missing_is_issued(signer: Node, joiner: Node) -> None:
     assert [path for path, _ in orders(signer.facts, joiner.facts)[0].trusted] == [f"{PKI}/etcd/ca.crt"]
 
 
-def test_a_shared_certificate_is_replaced_with_its_names_and_mode(signer: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_shared_certificate_is_replaced_with_its_names_and_mode(
+    signer: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for key in ("CERT", "KEY"):
         monkeypatch.setitem(SETTINGS, f"ETCD_{key}_FILE", SETTINGS[f"ETCD_PEER_{key}_FILE"])
     folder = signer.path(f"{PKI}/etcd")
