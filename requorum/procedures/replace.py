@@ -96,6 +96,9 @@ class ReplaceMembers(Repair):
                 yield Problem(
                     "data-damaged", host.name, reasons[host.name], f"To replace it, {rerun_with(lost)}.", lost
                 )
+            elif host.replace and host.name in found.members:
+                summary = f"It cannot be replaced, because this runbook lacks {self.steps_file}."
+                yield Problem("repair-unknown", host.name, summary, "Use the runbook of this version of Requorum.")
 
     def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
         """Return the decisions that the operator has to make about members that differ."""

@@ -352,9 +352,11 @@ def change_a_value(lab: Lab, host: str) -> None:
     lab.wait_healthy()
 
 
-def refused_for_other_data(lab: Lab, host: str) -> None:
-    """Assert that step 14 refuses because this host's healthy member has different data from the others."""
-    refused(lab, "healthy", ["FAILED   14", f"{host}.example.com has hash", "Find out which members contain your data"])
+def replaces_other_data(lab: Lab, host: str, writes: Iterable[Write]) -> None:
+    """Assert that a run replaces this host's healthy member because one of its values differs."""
+    says = [f"{host}.example.com has to be replaced", "another value than on"]
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded", says=says)
+    assert_cluster_complete(lab, writes)
 
 
 def remove_member(lab: Lab, host: str) -> None:

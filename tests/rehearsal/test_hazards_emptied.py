@@ -27,7 +27,7 @@ from tests.rehearsal.hazards import (
     healthy_with_writes,
     recovers,
     refused,
-    refused_for_other_data,
+    replaces_other_data,
     restarts,
     start,
     stop,
@@ -270,7 +270,7 @@ def test_emptied_member_that_rejoined_under_its_old_id_is_compared(lab3: Lab) ->
     assert done.journal.read_text(encoding="utf-8").count("hashkv") >= 3
     assert_cluster_complete(lab3, writes)
     change_a_value(lab3, "etcd-2")
-    refused_for_other_data(lab3, "etcd-2")
+    replaces_other_data(lab3, "etcd-2", writes)
 
 
 @full

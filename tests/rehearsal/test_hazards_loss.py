@@ -27,8 +27,8 @@ from tests.rehearsal.hazards import (
     put,
     recovers,
     refused,
-    refused_for_other_data,
     remove_member,
+    replaces_other_data,
     restarts,
     start,
     stop,
@@ -88,11 +88,11 @@ printf '[Service]\n{drop_in}\n' > /etc/systemd/system/etcd.service.d/local.conf;
 
 
 @full
-def test_healthy_members_with_different_data_are_refused(lab3: Lab) -> None:
+def test_healthy_member_with_different_data_is_replaced(lab3: Lab) -> None:
     """All members are healthy and at the same revision, but one value differs on etcd-2."""
-    healthy_with_writes(lab3)
+    writes = healthy_with_writes(lab3)
     change_a_value(lab3, "etcd-2")
-    refused_for_other_data(lab3, "etcd-2")
+    replaces_other_data(lab3, "etcd-2", writes)
 
 
 def _stop_sshd(lab: Lab, hosts: list[str]) -> None:

@@ -29,7 +29,6 @@ from tests.rehearsal.hazards import (
     remove_member,
     stale_member_running,
     start,
-    start_advice,
     stop,
     write_conf,
 )
@@ -37,7 +36,6 @@ from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
     broken,
-    declared_lost,
     left_behind,
     run,
     written,
@@ -166,18 +164,20 @@ def test_damaged_data_is_never_forced(lab3: Lab, damage: str) -> None:
 
 
 @full
-@pytest.mark.parametrize("damage", ["corrupt-database", "database-ahead-of-log"])
-def test_damaged_member_is_replaced_once_declared_lost(lab3: Lab, tmp_path: Path, damage: str) -> None:
-    """It must not be started. Once the others have quorum and it is declared lost, it rejoins as a new member."""
+@pytest.mark.parametrize(
+    ("damage", "verdict"),
+    [("corrupt-database", "restartable"), ("database-ahead-of-log", "restartable"), ("corrupt-log", "degraded")],
+)
+def test_damaged_member_is_replaced(lab3: Lab, damage: str, verdict: str) -> None:
+    """It must not be started. The others are a quorum, running or not, so it rejoins as a new member."""
     kind, change, says = DAMAGES[damage]
     writes = healthy_with_writes(lab3)
     _change(lab3, kind, change)
-    refused(lab3, "restartable", [start_advice("etcd-1"), "Do not start etcd on this data", *says])
-    start(lab3, LOST)
-    lab3.wait_healthy(LOST)
-    refused(lab3, "degraded", ["Do not start etcd on this data", "rerun with `--lost etcd-0.example.com`", *says])
-    done = run(lab3, inventory=declared_lost(lab3, ["etcd-0"], tmp_path / "i.yaml"))
-    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    if verdict == "degraded":
+        start(lab3, LOST)
+        lab3.wait_healthy(LOST)
+    done = run(lab3)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members", *says])
     assert_never_forced(done)
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []

@@ -110,6 +110,27 @@ def test_without_a_majority_the_operator_names_the_survivor(lab3: Lab) -> None:
     assert_cluster_complete(lab3, writes)
 
 
+def test_a_member_with_a_write_of_its_own_is_replaced_only_if_that_loss_is_accepted(lab3: Lab) -> None:
+    """A separate etcd writes to its database, which then has another revision at the same Raft index."""
+    writes = healthy_with_writes(lab3)
+    stop(lab3, ["etcd-2"])
+    lab3.run(
+        "etcd-2",
+        f"""set -e; mkdir /root/alone; cp -a /var/lib/etcd/member /root/alone/
+etcd --data-dir /root/alone --force-new-cluster > /dev/null 2>&1 & alone=$!
+ETCDCTL_API=3 etcdctl --command-timeout=20s put /only/here 1; kill $alone; wait $alone || true
+cat /root/alone/member/snap/db > {DB}""",
+    )
+    for _ in range(8):  # The member skips as many entries as that etcd has applied, so these must change no key.
+        lab3.etcdctl("etcd-0", "del /no/such/key")
+    start(lab3, ["etcd-2"])
+    lab3.wait_healthy()
+    assert_refused(run_unchanged(lab3), "/only/here: not on etcd-0.example.com", "--accept-loss")
+    kill_after(lab3, "RemoveMember", "--accept-loss")
+    assert_repaired(lab3, run(lab3), "unfinished", "Writes that only the replaced members have are lost")
+    assert_cluster_complete(lab3, writes)
+
+
 def test_a_crashing_kubeadm_member_is_replaced(labs: Labs) -> None:
     lab = labs(topology="kubeadm", kubernetes=VERSION)
     objects = create(lab, "cp-0", "torn", 60)

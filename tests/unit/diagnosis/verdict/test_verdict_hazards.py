@@ -296,10 +296,16 @@ def test_damaged_member_is_not_started_when_the_others_are_a_quorum() -> None:
     assert [host for host, _ in starts(found)] == [name(0), name(2)]
 
 
-@pytest.mark.parametrize(
-    "bad", [ahead(2), stopped(2, unreadable("The WAL cannot be read: a checksum"))], ids=["ahead", "wal"]
-)
-def test_damaged_data_must_be_declared_lost_even_with_quorum(bad: HostFacts) -> None:
+def test_an_unreadable_wal_needs_no_decision_beside_a_quorum_that_the_member_was_in() -> None:
+    bad = stopped(2, unreadable("The WAL cannot be read: a checksum"))
+    found = diagnose(inventory(), survey(healthy(0), healthy(1), bad))
+    assert (found.acts, found.removals, found.joiners) == (True, members(2), names(2))
+    listed = members(0, 1, 2, unstarted=[2])
+    assert not diagnose(inventory(), survey(healthy(0, listed), healthy(1, listed), bad)).removals
+
+
+def test_damaged_data_that_is_ahead_of_the_quorum_must_be_declared_lost() -> None:
+    bad = ahead(2)
     hosts = survey(healthy(0), healthy(1), bad)
     found = diagnose(inventory(), hosts)
     refused(found, Verdict.DEGRADED, bad.data.error if bad.data else "", "--lost")

@@ -1,0 +1,147 @@
+"""Which members are replaced although they have data, and what that needs from the operator."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.disagreement import DIFFERS, NOT_COMPARED, find_disagreement
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.replacement import CRASHES, REPAIR_NAME
+from requorum.etcd.storage.data_dir import Crash, DataDir
+from requorum.facts.agreement import Agreement
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import RepairWork
+from requorum.inventory import Inventory
+from requorum.inventory.decisions import with_decisions
+from tests.unit.builders import (
+    data,
+    emptied,
+    healthy,
+    inventory,
+    members,
+    name,
+    names,
+    node,
+    recovery_marker,
+    stopped,
+    survey,
+)
+
+TORN = Crash("panic: invalid page type: 0: 0")
+SAMPLES = {90: (2, 7)}
+NEWER = data(2, last=(2, 120), commit=120, consistent=120, revision=70, samples=SAMPLES)
+
+
+def crashing(found: DataDir | None = None, crash: Crash = TORN) -> HostFacts:
+    return stopped(2, replace(found or data(2), crash=crash))
+
+
+def codes(found: Diagnosis) -> list[str]:
+    return [problem.code for problem in found.problems]
+
+
+def test_beside_a_quorum_a_crashing_member_is_replaced_unless_it_is_ahead() -> None:
+    found = diagnose(inventory(), survey(healthy(0), healthy(1), crashing()))
+    assert (found.acts, found.removals, found.joiners) == (True, members(2), names(2))
+    assert codes(diagnose(inventory(), survey(healthy(0), healthy(1), crashing(NEWER)))) == ["reused-cluster-ids"]
+
+
+@pytest.mark.parametrize("crash", [TORN, Crash("tocommit", is_damaged=False)])
+def test_a_crashing_member_cannot_restore_a_quorum(crash: Crash) -> None:
+    found = diagnose(inventory(), survey(emptied(0), stopped(1), crashing(crash=crash)))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
+
+
+def test_its_wal_counts_for_the_loss() -> None:
+    hosts = survey(stopped(0), emptied(1), crashing(NEWER))
+    assert codes(diagnose(inventory(lost=[2]), hosts)) == ["survivor-behind"]
+    accepted = diagnose(inventory(survivor=0, accept_loss=True), hosts)
+    assert accepted.acts
+    assert "lacks 20 revisions" in accepted.loss
+
+
+def test_the_only_data_is_forced_unless_it_is_damaged() -> None:
+    assert codes(diagnose(inventory(), survey(emptied(0), emptied(1), crashing()))) == ["no-usable-data"]
+    contradicted = crashing(crash=Crash("found data inconsistency with peers", is_damaged=False))
+    assert diagnose(inventory(), survey(emptied(0), emptied(1), contradicted)).survivor == name(2)
+
+
+@pytest.mark.parametrize(
+    ("damaged", "expected"),
+    [
+        (replace(data(2, samples=SAMPLES), db=None), []),
+        (replace(NEWER, db=None), ["data-damaged"]),
+        (replace(data(2, samples={90: (2, 8)}), db=None), ["data-damaged"]),
+        (replace(data(2), log=None), ["data-damaged"]),
+    ],
+    ids=["same WAL", "longer WAL", "other history", "unreadable WAL"],
+)
+def test_unreadable_data_needs_a_decision_unless_the_survivor_has_its_wal(
+    damaged: DataDir, expected: list[str]
+) -> None:
+    hosts = survey(
+        stopped(0, data(0, samples=SAMPLES)), emptied(1, fenced=True), stopped(2, replace(damaged, error="bad"))
+    )
+    assert [code for code in codes(diagnose(inventory(), hosts)) if code != "emptied-voter-not-stopped"] == expected
+
+
+def test_a_stopped_member_is_replaced_on_request() -> None:
+    asked = with_decisions(inventory(), Decisions(replace=names(2)))
+    assert diagnose(asked, survey(healthy(0), healthy(1), stopped(2))).removals == members(2)
+
+
+@pytest.mark.parametrize(("recorded", "removed"), [(2, members(2)), (7, ())], ids=["old member", "new member"])
+def test_the_marker_remembers_the_member_and_not_the_host(recorded: int, removed: object) -> None:
+    marker = replace(
+        recovery_marker(), repairs=(RepairWork(REPAIR_NAME, names(2), ((f"{node(recorded):x}", CRASHES),)),)
+    )
+    assert diagnose(inventory(), survey(healthy(0, marker=marker), healthy(1), stopped(2))).removals == removed
+
+
+def test_a_healthy_leader_is_replaced_only_if_the_quorum_can_spare_it() -> None:
+    leader = replace(healthy(0), rejection=DIFFERS)
+    found = diagnose(inventory(), survey(leader, healthy(1), healthy(2)))
+    assert (found.acts, found.survivor, found.members, found.others) == (True, name(1), names(1, 2), names(0))
+    degraded = survey(leader, healthy(1), emptied(2))
+    assert codes(diagnose(inventory(), degraded)) == ["quorum-depends-on-replaced-member"]
+    assert diagnose(inventory(survivor=1), degraded).acts
+
+
+def compared(*groups: tuple[int, ...], ahead: int | None = None) -> list[HostFacts]:
+    return [
+        replace(healthy(n), agreement=Agreement(names(*group), 50, frozenset(names(0, 1) if n == ahead else ())))
+        for group in groups
+        for n in group
+    ]
+
+
+@pytest.mark.parametrize(
+    ("decided", "hosts", "rejected", "expected"),
+    [
+        (inventory(), compared((1, 2), (0,)), names(0), []),
+        (inventory(), compared((0, 1), (2,), ahead=2), names(2), ["diverged-member-ahead"]),
+        (inventory(accept_loss=True), compared((0, 1), (2,), ahead=2), names(2), []),
+        (inventory(survivor=2), compared((0, 1), (2,)), names(0, 1), ["diverged-member-ahead"]),
+        (inventory(), compared((0,), (1,), (2,)), (), ["members-differ"]),
+        (inventory(survivor=1), compared((0,), (1,), (2,)), names(0, 2), []),
+    ],
+)
+def test_whose_data_is_kept(
+    decided: Inventory, hosts: list[HostFacts], rejected: tuple[str, ...], expected: list[str]
+) -> None:
+    found = find_disagreement(decided, hosts)
+    assert found is not None
+    assert (tuple(found.rejected), [problem.code for problem in found.problems]) == (rejected, expected)
+
+
+def test_under_the_alarm_a_member_that_cannot_be_compared_is_replaced() -> None:
+    first, second = compared((0, 1))
+    assert find_disagreement(inventory(), [first, second, stopped(2)]) is None
+    assert first.api.status is not None
+    alarmed = replace(first, api=replace(first.api, status=replace(first.api.status, errors=("alarm:CORRUPT",))))
+    found = find_disagreement(inventory(), [alarmed, second, stopped(2)])
+    assert found is not None
+    assert found.rejected == {name(2): NOT_COMPARED}
