@@ -33,6 +33,7 @@ ON_CONTROL_NODE = (Role.CONTROL_NODE, Role.ANSIBLE, Role.ANY_UNREACHABLE, Role.C
 
 def test_every_step_on_a_host_takes_host() -> None:
     on_hosts = [one for one in STEPS if getattr(one, ATTRIBUTE).on not in ON_CONTROL_NODE]
+    on_hosts = [one for one in on_hosts if not getattr(one, ATTRIBUTE).on.endswith("_once")]  # see `Repair.role`
     assert len(on_hosts) > 50
     assert [one.__name__ for one in on_hosts if "host" not in inspect.signature(one).parameters] == []
 

@@ -33,7 +33,7 @@ from requorum.diagnosis.restore.rules import Decision, decide_restore
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
-from requorum.diagnosis.verdict.lineage import find_stale_members
+from requorum.diagnosis.verdict.lineage import find_stale_members, removed_by
 from requorum.diagnosis.verdict.members import (
     Hosts,
     HostState,
@@ -217,8 +217,8 @@ def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other:
     if found.members and not {facts.name for facts in other.originals} & set(found.members):
         return _unproven(other.describe(), [other.incomplete(found.members)])
     # A host that returns after its removal is fenced at once, like any other removed member.
-    removed_by = find_stale_members(reached_hosts(survey))
-    returned = {f.name for f in other.hosts if removed_by.get(f.name, f.name) not in names and not stays_stopped(f)}
+    removers = find_stale_members(reached_hosts(survey))
+    returned = {f.name for f in other.hosts if removers.get(f.name, f.name) not in names and not stays_stopped(f)}
     is_original_running = any(facts.unit.is_running or facts.processes for facts in other.originals)
     return replace(
         found,
@@ -381,7 +381,7 @@ def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
     losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
     found = replace(
         found,
-        stale_members=_in_order(hosts.inventory, hosts.removed_by),
+        stale_members=_in_order(hosts.inventory, {*hosts.removed_by, *found.stale_members}),
         unfenced=tuple(facts.name for facts in stale if not stays_stopped(facts)),
         proof=(*found.proof, *evidence.describe_stale_members(hosts), *losses),
         loss=lines(*losses, f"Further loss: {found.loss}" if losses and found.loss else found.loss),
@@ -473,6 +473,7 @@ def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof
 def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...]) -> Diagnosis:
     """Return a diagnosis in which the members with data form their quorum again, and the others are then replaced."""
     inventory, count = hosts.inventory, len(plan.members)
+    members = [facts for facts in hosts.reached if facts.name in plan.members]
     have = "1 member has its data" if count == 1 else f"{count} members have their data"
     return Diagnosis(
         verdict=Verdict.RESTARTABLE,
@@ -485,6 +486,7 @@ def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...
         joiners=_in_order(inventory, plan.joiners),
         missing=_in_order(inventory, set(inventory.host_names) - plan.members - plan.joiners),
         removals=plan.removals,
+        stale_members=tuple(f.name for f in hosts.reached if f.name in plan.others and removed_by(f, members)),
         down=True,
     )
 
