@@ -150,7 +150,7 @@ def start_obstacles(facts: HostFacts) -> list[Problem]:
         *check_ownership(facts),
         *check_not_older_than_data(facts),
         *port_conflicts(facts),
-        *_check_certificates(facts),
+        *check_certificates(facts),
     ]
 
 
@@ -182,7 +182,8 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
     return [Problem("data-permissions", facts.name, summary, "Restore its owner and mode with chown and chmod.")]
 
 
-def _check_certificates(facts: HostFacts) -> list[Problem]:
+def check_certificates(facts: HostFacts) -> list[Problem]:
+    """Return what is wrong with the certificates that the host keeps."""
     now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
     return facts.certificates.problems(
         facts.conf, now, but=facts.move.certificates if facts.move else (), host=facts.name
@@ -206,7 +207,7 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
         *check_ownership(facts),
         *facts.advisor.config_problems(facts),
         *port_conflicts(facts),
-        *_check_certificates(facts),
+        *check_certificates(facts),
         *_check_peer_urls(facts),
     ]
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from requorum.diagnosis.addresses import without_moved
-from requorum.diagnosis.preflight.start_failures import in_start_order
+from requorum.diagnosis.preflight.start_failures import check_certificates, in_start_order
 from requorum.diagnosis.preflight.stopped import check_startable, is_to_start, recorded_start
 from requorum.diagnosis.verdict.lineage import can_follow
 from requorum.diagnosis.verdict.members import ClassifiedMember, MemberState, Outage, Quorum, may_join
@@ -62,6 +62,7 @@ def plan_restart(outage: Outage) -> Restart | None:
     others = {facts.name for facts in hosts.reached} - keeping
     joiners = {name for name in others if may_join(inventory, name)} | (keeping - members)
     problems = [problem for facts in stopped for problem in check_startable(facts)]
+    problems += [problem for facts in in_order if facts not in stopped for problem in check_certificates(facts)]
     if removals or joiners or not _are_down(unknown, outage.survey):
         problems += [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
     survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == inventory.etcd.survivor))

@@ -146,6 +146,11 @@ def test_refused_if_the_ca_cannot_sign(trusted: bytes, ca: Ca, says: str) -> Non
     assert says in next(one.summary for one in run.current_diagnosis.problems if one.code == "ca-unavailable")
 
 
+def test_no_member_is_started_to_meet_one_whose_certificates_stay_expired() -> None:
+    run = run_for(stopped(0), leaderless(1), emptied(2), faulty={1: expired(1)}, ca=Ca())
+    assert {"certificate-expired", "ca-unavailable"} <= codes(run)
+
+
 def test_a_wrong_clock_on_the_signer_is_refused() -> None:
     ahead = replace(leaderless(0), machine=machine(0, clock=NOW.timestamp() + 86400))
     assert codes(run_for(ahead, healthy(1, leader=1), healthy(2, leader=1), faulty={0: expired(0)})) == {
