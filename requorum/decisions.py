@@ -12,11 +12,11 @@ QUOTA_OPTION = "quota"
 """The key of `--quota` in a run's options. Its value is a number of bytes; empty if the flag was not given."""
 
 FLAGS = {
-    "lost": ("HOST", "declare that this host's member will not come back; may be repeated"),
+    "lost": ("HOST", "declare this host's member lost; may be repeated"),
     "survivor": ("HOST", "keep this host's data"),
-    "accept-loss": ("", "accept losing the writes that the survivor or the snapshot lacks"),
-    "replace": ("HOST", "replace this host's member, whatever its state; may be repeated"),
-    "quota": ("SIZE", "raise etcd's backend quota to this size, such as 8GiB"),
+    "accept-loss": ("", "give up writes that the survivor or snapshot lacks"),
+    "replace": ("HOST", "replace this host's member; may be repeated"),
+    "quota": ("SIZE", "raise etcd's quota to this size, such as 8GiB"),
 }
 """For each flag, the name of its value, if it takes one, and its help."""
 

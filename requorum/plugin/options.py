@@ -19,6 +19,8 @@ from requorum.inventory import Inventory, InventoryError, find_duplicates, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
 from requorum.plugin.output.layout import wrap
+from requorum.procedures.replace import ReplaceMembers
+from requorum.procedures.space import RaiseQuota
 
 PROJECT = bundle.ROOT
 """The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""
@@ -350,6 +352,11 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
     elif config.option.restore and (replace or quota):
         flag = "--replace" if replace else "--quota"
         raise DecisionError(f"{flag} cannot be combined with --restore, which makes no repair. Omit one of them.")
+    for flag, value, repair in (("--replace", replace, ReplaceMembers), ("--quota", quota, RaiseQuota)):
+        if value and not repair.is_available():
+            raise DecisionError(
+                f"{flag} needs runbook/{repair.steps_file}, which is missing. Update your copy of the runbook."
+            )
     return Decisions(lost, "".join(survivor), bool(config.option.accept_loss), replace, quota)
 
 

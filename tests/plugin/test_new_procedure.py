@@ -73,6 +73,7 @@ def test_undo(etcd):
 """
 
 SHARED_STEPS = """
+from alarm import ClearAlarm
 from fake_steps import HERE, test_can_be_undone, test_look, test_survivor
 from requorum.api import ACTS, Role, operations, precondition, step, uncorrected
 from requorum.problems import Problem
@@ -84,6 +85,7 @@ def test_preflight(etcd, cluster):
     with precondition("only the repair's own problem is waived, and only on its hosts"):
         is_repaired = etcd.name in cluster.diagnosis.repairs[0].hosts
         assert uncorrected(cluster.run, [other, quota]) == ([other] if is_repaired else [other, quota])
+        assert (("repair-needed", etcd.name) in [(p.code, p.host) for p in ClearAlarm(cluster.run).findings()]) == is_repaired
 
 
 @step(20, "Write the marker", on=Role.AFFECTED, when=ACTS)
@@ -193,6 +195,7 @@ def test_a_runbook_without_the_steps_neither_begins_nor_resumes_the_repair(proje
 
 def test_flags_are_checked_and_recorded(project: Project) -> None:
     project.run("--lost", "etcd-1", verdict="lost").assert_output(4, f"Did you mean {name(1)}?")
+    project.run("--quota=8GiB").assert_output(4, "--quota needs runbook/")
     project.run("--plan", "--survivor", name(0), verdict="lost", full="0").assert_output(0, "Decided: `--survivor")
     assert json.loads(newest(project, "plan.json"))["basis"]["decisions"] == [f"--survivor {name(0)}"]
 

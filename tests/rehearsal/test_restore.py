@@ -84,7 +84,7 @@ def test_refusals_plan_and_abort_change_nothing(lab3: Lab, tmp_path: Path) -> No
     original = fill(lab3)
     backup = back_up(lab3, tmp_path / "backups")
     put(lab3, lab3.hosts[0], LATE_KEY, b"would be lost")
-    assert_refused(run_unchanged(lab3, "--restore", str(backup)), "accept_loss")
+    assert_refused(run_unchanged(lab3, "--restore", str(backup)), "--accept-loss")
 
     corrupt(lab3, lab3.hosts)
     damaged, content = tmp_path / "damaged.db", (backup / "snapshot.db").read_bytes()

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from requorum import invocation
+from requorum.api import Verdict, check_verdict
 from requorum.audit.records import Mode, VerdictGiven
 from requorum.decisions import UNDECIDED, Decisions, parse_size
 from requorum.diagnosis.health import inventory_cleanup_notes
@@ -194,6 +195,14 @@ def test_a_member_is_replaced_once(typed: Decisions) -> None:
         after = survey(marked(healthy(0, listed), written), healthy(1, listed), emptied(2))
         assert recall_decisions(given, after, [written]).decisions == UNDECIDED
         written = replace(written, decided=record_decisions(inventory(), after, name(0), [written]))
+
+
+def test_a_check_names_the_fault_and_the_command_that_repairs_it(cluster: FakeCluster) -> None:
+    behind = stopped(2, data(2, last=(1, 1), commit=1, consistent=1, revision=1))
+    run = cluster.examine(healthy(0), healthy(1), behind, mode="checks")
+    fault = check_verdict(run.current_diagnosis, Verdict.HEALTHY)[0]
+    assert (fault.code, fault.host) == ("member-stopped", name(2))
+    assert fault.remedy == "`requorum recover` repairs this:\n  requorum recover -i prod.yaml"
 
 
 @pytest.mark.parametrize("mode", ["plan", "abort"])
