@@ -40,13 +40,17 @@ def fill(lab: Lab, *, keys: int) -> list[Write]:
     raise AssertionError("the quota was never exceeded")
 
 
-def out_of_space(lab: Lab, *, keys: int) -> list[Write]:
-    """Give every member a small quota, and fill it."""
+def out_of_space(lab: Lab, *, is_live: bool) -> list[Write]:
+    """Give every member a small quota, and exceed it with live data or else with old revisions."""
+    writes = written(lab, 30)
+    with closing(lab.client(lab.hosts[0], 20)) as client:
+        for key in (f"/app/blobs/live-{number}" for number in range(QUOTA // len(VALUE) + 2 if is_live else 0)):
+            writes.append(Write(key, VALUE, client.put(key.encode(), VALUE.encode()), client.address))
     for host in lab.hosts:
         write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", str(QUOTA))
     in_parallel(lambda host: lab.run(host, "systemctl restart etcd"), lab.hosts)
     lab.wait_healthy()
-    writes = [*written(lab, 30), *fill(lab, keys=keys)]
+    writes += fill(lab, keys=2)
     wait.until(lambda: "NOSPACE" in lab.etcdctl(lab.hosts[0], "alarm list").stdout, "the alarm is raised", 15)
     return writes
 
@@ -81,7 +85,7 @@ def assert_complete(lab: Lab, writes: list[Write], load: Load | None = None) -> 
 def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None:
     """etcd 3.3 does not list the alarm in its status."""
     lab = labs(release=release)
-    writes = out_of_space(lab, keys=2)
+    writes = out_of_space(lab, is_live=False)
     kill_after(lab, "SaveSnapshot")
     assert_repaired(run(lab, "--abort"), "unfinished", "ABORTED")
     started = metric(lab, "process_start_time_seconds")
@@ -103,7 +107,7 @@ def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None
 def test_live_data_needs_a_larger_quota(labs: Labs, members: int) -> None:
     """The run is killed while a member is stopped, and is resumed without the flag."""
     lab = labs(members=members)
-    writes = out_of_space(lab, keys=500)
+    writes = out_of_space(lab, is_live=True)
     print(
         refused(lab, "unfinished", ["[quota-full]", "keys /app/blobs/", "30 keys /rehearsal/", "--quota 64MiB"]).output
     )
@@ -117,7 +121,7 @@ def test_live_data_needs_a_larger_quota(labs: Labs, members: int) -> None:
 
 
 def test_space_is_freed_after_a_forced_start(lab3: Lab) -> None:
-    writes = out_of_space(lab3, keys=2)
+    writes = out_of_space(lab3, is_live=False)
     empty(lab3, LOST)
     done = run(lab3)
     assert_repaired(done, "lost", "drop all old revisions", "RECOVERED", "3 of 3 members")
@@ -128,7 +132,7 @@ def test_space_is_freed_after_a_forced_start(lab3: Lab) -> None:
 
 def test_quota_is_raised_after_a_forced_start(lab3: Lab) -> None:
     """The run is killed before the alarm is disarmed."""
-    writes = out_of_space(lab3, keys=500)
+    writes = out_of_space(lab3, is_live=True)
     empty(lab3, LOST)
     refused(lab3, "lost", ["[quota-full]", "keys /app/blobs/", "--quota 64MiB"])
     assert_repaired(run_unchanged(lab3, "--plan", "--quota", "64MiB"), "lost", f"={RAISED}")
