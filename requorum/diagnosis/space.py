@@ -14,8 +14,8 @@ from requorum.etcd.storage.usage import Usage
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
-FULL = 0.9
-"""Live data above this share of the quota would raise the alarm again soon."""
+_ROOM = 256 << 20
+"""With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
 _SMALLEST_SUGGESTION = 64 << 20
 
 
@@ -56,7 +56,7 @@ def kept_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[Hos
 
 def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Problem]:
     """Return a problem if the data would fill this host's quota even without old revisions."""
-    if usage.size <= FULL * quota:
+    if usage.size <= quota - min(_ROOM, quota // 4):
         return []
     summary = lines(
         f"The current keys need about {readable(usage.size)}, and the quota is {readable(quota)}. "
@@ -67,17 +67,17 @@ def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Pro
         ),
     )
     deletion = "While the cluster has quorum, you can instead delete keys that you do not need, and rerun."
-    return [_ask_for_quota("quota-full", facts, summary, usage.size, deletion)]
+    return [Problem("quota-full", facts.name, summary, *_ask_for_quota(usage.size, deletion))]
 
 
 def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
     """Return a problem if a database file of this size reaches this host's quota."""
     summary = f"The database has {readable(size)}, and the quota is {readable(quota)}. The cluster would refuse writes."
-    return [_ask_for_quota("quota-too-small", facts, summary, size)] if size >= quota else []
+    return [Problem("quota-too-small", facts.name, summary, *_ask_for_quota(size))] if size >= quota else []
 
 
-def _ask_for_quota(code: str, facts: HostFacts, summary: str, size: int, alternative: str = "") -> Problem:
-    """Suggest the next power of two that leaves room for half as much data again."""
+def _ask_for_quota(size: int, alternative: str = "") -> tuple[str, Decisions]:
+    """Return the remedy and its flag: the next power of two that leaves room for half as much data again."""
     decision = Decisions(quota=max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length()))
     remedy = lines(f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", alternative)
-    return Problem(code, facts.name, summary, remedy, decision)
+    return remedy, decision

@@ -29,7 +29,7 @@ from requorum.problems import Problem
 from requorum.procedures.repair import Repair
 from requorum.remote import RemoteError
 
-_COMPACTED, _ORIGINAL, _WANTED = "compacted on ", "quota on ", "raise to "
+_COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
 
 
@@ -143,8 +143,8 @@ class RaiseQuota(Repair):
 
     @property
     def quota(self) -> int:
-        """The largest quota that any run of this repair was given; 0 if there is none."""
-        return max([int(self.run.options.get(QUOTA_OPTION) or 0), *_numbers(self, _WANTED).values()])
+        """The value of `--quota`, which a resumed run remembers; 0 if there is none."""
+        return int(self.run.options.get(QUOTA_OPTION) or 0)
 
     def find(self) -> Collection[str]:
         """Return the hosts that have a smaller quota."""
@@ -163,9 +163,8 @@ class RaiseQuota(Repair):
         return space.effective_quota(facts) >= self.quota
 
     def details(self) -> Mapping[str, str]:
-        """Return the original quotas and the new one. A later run may add a larger one."""
-        original = {_ORIGINAL + name: str(configured_quota(facts)) for name, facts in self.run.reached.items()}
-        return {**original, f"{_WANTED}{self.quota}": str(self.quota)}
+        """Return the original quotas."""
+        return {_ORIGINAL + name: str(configured_quota(facts)) for name, facts in self.run.reached.items()}
 
     def is_past_no_return(self) -> bool:
         """Return whether a quota has been edited. The database may have outgrown the original one since."""

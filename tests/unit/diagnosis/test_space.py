@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.records import ABORT_TOO_LATE, Mode
-from requorum.decisions import QUOTA_OPTION
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
@@ -43,7 +43,7 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
         monkeypatch.setattr(space, "measure_usage", fake_usage)
         monkeypatch.setattr(space, "read_compact_revision", lambda *_: compacted)
         run = Run(mode, inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
-        run.options = {QUOTA_OPTION: str(quota or "")}
+        run.given = Decisions(quota=quota)
         inspection.examine(run)
         return run
 
