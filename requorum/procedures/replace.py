@@ -114,6 +114,17 @@ class ReplaceMembers(Repair):
             elif one.reason != REQUESTED:
                 yield Problem("data-damaged", one.host, f"{one.reason} {one.evidence}".strip())
 
+    def explain_verdict(self) -> str:
+        """Return what `degraded` means if the member to replace still responds."""
+        found, reached = self.run.diagnosis, self.run.reached
+        if (
+            found
+            and found.verdict is Verdict.DEGRADED
+            and any(reached[one.host].api.is_healthy for one in found.replaced)
+        ):
+            return "The cluster has quorum, but a member has to be replaced."
+        return super().explain_verdict()
+
     def describe(self) -> str:
         """Return what happens to each member."""
         return "Its data will be backed up, and the host will get a new member."

@@ -69,7 +69,7 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
     advice = (
         f"{discard_advice(database.parents[2] if database.name == 'db' else database.parent)}\n"
         "If the new copy fails too, the member's own database is damaged.\n"
-        "In that case move its data aside and use another member."
+        f"In that case rerun with `--replace {etcd.name}` to use another member."
     )
     if _reports_damage(failure):
         raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)

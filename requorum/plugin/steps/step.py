@@ -193,7 +193,8 @@ def note(text: str, topic: NoteTopic = "") -> None:
     context = current_step()
     run = context.run
     if topic == "writable" and any(f.api.is_healthy for f in run.reached.values()) and not _replaces_cluster(run):
-        text, topic = "The cluster accepts writes, as it did before this run.", ""
+        had_alarm = any(f.api.is_healthy and f.api.status and f.api.status.errors for f in run.reached.values())
+        text, topic = text if had_alarm else "The cluster accepts writes, as it did before this run.", ""
     context.run.journal.add(Noted(context.id, context.host, text, topic))
 
 

@@ -70,6 +70,9 @@ class Scripted(Surveyor):
         assert self.on_disk is not None
         return self.on_disk
 
+    def crash(self, facts: HostFacts) -> None:
+        return None
+
     def leader_lost(self, facts: HostFacts) -> float | None:
         return self.logged
 

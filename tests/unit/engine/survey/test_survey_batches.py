@@ -14,7 +14,7 @@ import pytest
 
 from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError
 from requorum.etcd.storage import raft_snapshot
-from requorum.facts import leader_loss
+from requorum.facts import crash, leader_loss
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
@@ -68,8 +68,8 @@ class Counted(LocalShell):
 
     def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
         assert not change, script
-        if script == leader_loss.COMMAND:
-            self.meanwhile.append("leader loss")
+        if script in (leader_loss.COMMAND, crash.COMMAND):
+            self.meanwhile.append("crash" if script == crash.COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
         if "/dev/tcp/" in script:  # the recorded WAL lists members that are on none of these hosts
             self.probes += 1
@@ -143,7 +143,7 @@ def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
     assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log"]
-    assert hosts[name(0)].meanwhile == ["leader loss"]
+    assert sorted(hosts[name(0)].meanwhile) == ["crash", "leader loss"]
     assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log"]] * 2
 
 
