@@ -14,6 +14,7 @@ from requorum.diagnosis.hazards.histories import (
     group_by_history,
     identity,
     recommend,
+    still_having,
     voter_ids,
     without_discarded,
 )
@@ -118,7 +119,7 @@ class HistoryRepair(Repair):
     def _discarded(self) -> list[HostFacts]:
         """Return the hosts that still have the data to discard."""
         recorded = dict(work.details) if (work := self._pending()) else {}
-        return [f for name, f in self.run.reached.items() if f.has_data and recorded.get(name) == identity(f)]
+        return still_having(self.run.survey, recorded)
 
     def _first_split(self, *, as_named: bool = True) -> Split | None:
         """Return the histories that a new recovery finds; None if there is only one, or if other rules must decide."""

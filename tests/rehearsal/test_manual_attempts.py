@@ -51,7 +51,7 @@ def _backed_up_keys(done: Done, host: str) -> set[bytes]:
 
 
 def _assert_rebuilt(lab: Lab, done: Done, verdict: str, writes: list[writer.Write]) -> None:
-    assert (done.exit, done.summary["verdict"]) == (0, verdict), done.output
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members are healthy"])
     assert VALUE not in done.output + done.journal.read_text(encoding="utf-8")
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []

@@ -6,7 +6,7 @@ the survivor and accepted the loss. Its hosts are then diagnosed as if they were
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
@@ -217,6 +217,13 @@ def without_discarded(survey: Survey, names: Collection[str]) -> Survey:
 def identity(facts: HostFacts) -> str:
     """Return the IDs of a host's cluster and member. They change when it joins as a new member."""
     return f"{facts.cluster_id or 0:x}/{own_id(facts) or 0:x}"
+
+
+def still_having(survey: Survey, identities: Mapping[str, str]) -> list[HostFacts]:
+    """Return the hosts that still have the data with the `identity` that is given for them."""
+    return [
+        facts for facts in reached_hosts(survey) if facts.has_data and identities.get(facts.name) == identity(facts)
+    ]
 
 
 def ends_before_force(old: HostFacts, survivor: HostFacts) -> bool:
