@@ -19,6 +19,7 @@ from requorum.diagnosis.endpoints import (
     host_of_url,
     uses_own_member,
 )
+from requorum.diagnosis.preflight.certificates import REPAIR
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.fixtures.client_host import ClientHost
@@ -147,15 +148,27 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         is_serving = API in state.running and name not in self.to_stop and self._run.mode != "checks"
         return is_serving and bool(disagreements(name, state, final, self.addresses))
 
+    def _left_expired(self, name: str) -> list[str]:
+        """Describe a host's expired certificates that this run does not replace."""
+        expired = self.surveyed(name).expired
+        orders = self._run.orders() if expired else []
+        issued = tuple(f"{path} " for order in orders if order.host == name for path, _, _ in order.files)
+        return [one for one in expired if not one.startswith(issued)]
+
+    def _can_be_queried(self, name: str) -> bool:
+        """Return whether a host has what a query of its API server needs. If not, that is listed as a manual task.
+
+        Kubernetes' own certificates expire on the same day as etcd's, and a repair replaces only etcd's.
+        """
+        is_repair = any(work.name == REPAIR for work in self._cluster.diagnosis.repairs)
+        return not self.surveyed(name).missing and not (is_repair and self._left_expired(name))
+
     def obstacles(self, name: str) -> list[Problem]:
         """Return why a host's control plane may not come back or cannot be verified. That does not block a forced start."""
         state = self.surveyed(name)
-        orders = self._run.orders() if state.expired else []
-        issued = tuple(f"{path} " for order in orders if order.host == name for path, _, _ in order.files)
         problems = [
             Problem("kubernetes-certificate-expired", name, f"{expired}. The API server cannot work without it.", RENEW)
-            for expired in state.expired
-            if not expired.startswith(issued)
+            for expired in self._left_expired(name)
         ]
         problems += [
             Problem(
@@ -227,7 +240,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def release_leases(self, names: Iterable[str]) -> list[Change]:
         """Return the changes that release the leases of the processes that were stopped on these hosts."""
-        reached = [self._run.all_reached[name] for name in names if not self.surveyed(name).missing]
+        reached = [self._run.all_reached[name] for name in names if self._can_be_queried(name)]
         return [change for facts in reached for change in operations.release_leases(facts)]
 
     def remove_originals(self) -> list[Change]:
@@ -252,7 +265,6 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def verifier(self, names: Iterable[str]) -> Verifier:
         """Return the checks of the API servers on those of these hosts that can be queried."""
-        states = {name: self.surveyed(name) for name in names}
-        usable = {name: state for name, state in states.items() if not state.missing}
+        usable = {name: self.surveyed(name) for name in names if self._can_be_queried(name)}
         run, member = self._run, self._cluster.diagnosis.survivor
         return Verifier(run, usable, member, lambda: page_bounds(run.remotes[member], run.reached[member]))

@@ -128,7 +128,7 @@ def _etcd_state(facts: HostFacts) -> str:
 
 def _data_state(facts: HostFacts, is_stale: bool) -> str:
     if facts.data is not None and facts.data.error:
-        return "unreadable"
+        return "in use" if facts.data.busy else "unreadable"
     if not facts.has_data:
         return "no WAL" if facts.machine.has_database else "none"
     if facts.data is not None and facts.data.unwritten:

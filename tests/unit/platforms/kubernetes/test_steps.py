@@ -16,6 +16,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.coverage import unreadable_hosts
 from requorum.facts.client_host import ClientHostFacts, with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import RepairWork
 from requorum.facts.runtime import RuntimeFacts
 from requorum.platforms.kubernetes import manifest
 from requorum.platforms.kubernetes.components import API, COMPONENTS
@@ -193,6 +194,14 @@ def test_what_blocks_a_recovery_and_what_does_not(tmp_path: Path) -> None:
     assert [p.code for p in plane.problems(M0)] == ["kubernetes-manifest-copy", "client-unknown-endpoint"]
     assert [p.code for p in plane.obstacles(M0)] == ["kubernetes-certificate-expired", "kubernetes-cannot-verify"]
     assert plane.verifier([M0]).hosts == plane.release_leases([M0]) == []
+
+
+def test_a_repair_of_certificates_does_not_wait_for_an_api_server_whose_own_have_expired(tmp_path: Path) -> None:
+    plane = Plan(tmp_path, LOST.values(), masters(state(*ALL, expired=("admin.conf expired",)))).plane
+    assert plane.verifier([M0]).hosts == [M0]
+    plane._run.diagnosis = replace(plane._run.current_diagnosis, repairs=(RepairWork("certificates", names(0)),))
+    assert plane.verifier([M0]).hosts == []
+    assert [p.code for p in plane.obstacles(M0)] == ["kubernetes-certificate-expired"]
 
 
 def test_running_api_server_is_restarted_only_if_it_can_be_verified(tmp_path: Path) -> None:
