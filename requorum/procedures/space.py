@@ -143,8 +143,8 @@ class RaiseQuota(Repair):
 
     @property
     def quota(self) -> int:
-        """The value of `--quota`, which a resumed run remembers; 0 if there is none."""
-        return int(self.run.options.get(QUOTA_OPTION) or 0)
+        """The value of `--quota`; 0 if there is none. The details have it even if the survivor's marker is gone."""
+        return int(self.run.options.get(QUOTA_OPTION) or _numbers(self, "").get(QUOTA_OPTION, 0))
 
     def find(self) -> Collection[str]:
         """Return the hosts that have a smaller quota."""
@@ -163,8 +163,9 @@ class RaiseQuota(Repair):
         return space.effective_quota(facts) >= self.quota
 
     def details(self) -> Mapping[str, str]:
-        """Return the original quotas."""
-        return {_ORIGINAL + name: str(configured_quota(facts)) for name, facts in self.run.reached.items()}
+        """Return the original quotas and the new one."""
+        original = {_ORIGINAL + name: str(configured_quota(facts)) for name, facts in self.run.reached.items()}
+        return {**original, QUOTA_OPTION: str(self.quota)}
 
     def is_past_no_return(self) -> bool:
         """Return whether a quota has been edited. The database may have outgrown the original one since."""

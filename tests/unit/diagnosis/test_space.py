@@ -140,6 +140,7 @@ def test_a_resumed_run_remembers_the_quota_and_includes_the_stopped_member(exami
     hosts = marked(examine(*FULL, quota=4 * GIB), stopped(0), *FULL[1:])
     run = examine(*hosts)
     assert (run.acts, RaiseQuota(run).quota, FreeSpace(run).members) == (True, 4 * GIB, [*names(0, 1, 2)])
+    assert RaiseQuota(examine(FULL[0], *hosts[1:])).quota == 4 * GIB
     assert RaiseQuota(examine(*marked(examine(*hosts, quota=8 * GIB), *hosts))).quota == 8 * GIB
 
 
