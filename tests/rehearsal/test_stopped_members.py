@@ -8,10 +8,12 @@ import pytest
 
 from lab import Lab
 from lab.parallel import in_parallel
+from lab.writer import Write
 from tests.rehearsal.hazards import (
     LOST,
     empty,
     healthy_with_writes,
+    put,
     recovers,
     refused,
     restarts,
@@ -59,7 +61,7 @@ def test_survivor_of_a_forced_start_gets_its_data_back(lab3: Lab) -> None:
 def test_member_that_exits_is_not_started_a_second_time(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     stop(lab3, LOST)
-    write_conf(lab3, "etcd-1", "ETCD_SNAPSHOT_COUNT", "many")
+    lab3.run("etcd-1", "echo ETCD_SNAPSHOT_COUNT=many >> /etc/etcd/etcd.conf")
     says = ["[member-exits]", "ETCD_SNAPSHOT_COUNT"]
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
     lab3.wait_healthy(["etcd-0", "etcd-2"])
@@ -70,22 +72,43 @@ def test_member_that_exits_is_not_started_a_second_time(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-def test_member_that_exits_on_its_data_is_replaced_by_the_next_run(lab3: Lab) -> None:
-    """The survey does not read the wiped page, and the log shows no crash before the first start."""
-    lab3.etcdctl("etcd-0", "put torn-key $(head -c 9000 /dev/zero | tr '\\0' x)")
-    writes = written(lab3)
-    lab3.etcdctl("etcd-2", "defrag")
-    stop(lab3, ["etcd-2"])
+def stop_with_torn_page(lab: Lab, host: str, others: list[str]) -> list[Write]:
+    """Stop members, and wipe a page on `host` that the survey does not read. Its log shows no crash yet."""
+    lab.etcdctl(host, "put torn-key $(head -c 9000 /dev/zero | tr '\\0' x)")
+    writes = written(lab)
+    lab.etcdctl(host, "defrag")
+    stop(lab, [host, *others])
     page = "$(($(grep -abo torn-key db | cut -d: -f1) / 4096))"
-    lab3.run(
-        "etcd-2", f"cd /var/lib/etcd/member/snap && dd if=/dev/zero of=db bs=4096 seek={page} count=1 conv=notrunc"
-    )
+    lab.run(host, f"cd /var/lib/etcd/member/snap && dd if=/dev/zero of=db bs=4096 seek={page} count=1 conv=notrunc")
+    return writes
+
+
+def test_member_that_exits_on_its_data_is_replaced_by_the_next_run(lab3: Lab) -> None:
+    writes = stop_with_torn_page(lab3, "etcd-2", [])
     members = lab3.etcdctl("etcd-0", "member list").stdout
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="degraded", says=["has to be replaced"])
     assert lab3.etcdctl("etcd-0", "member list").stdout == members
     assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=["Rejoin: etcd-2.example.com"])
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
+
+
+def test_next_run_forces_if_too_few_members_have_started(lab3: Lab) -> None:
+    writes = stop_with_torn_page(lab3, "etcd-0", LOST)
+    empty(lab3, ["etcd-2"])
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=["has to be replaced"])
+    done = run(lab3, "--lost", "etcd-0.example.com")  # Its WAL may have one more election than that of etcd-1.
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["Survivor: etcd-1.example.com"])
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+def test_binary_older_than_the_data_is_refused(lab3: Lab) -> None:
+    """The data is real. The old binary is a fake that only reports its version."""
+    healthy_with_writes(lab3)
+    stop(lab3, LOST)
+    put(lab3, "etcd-1", "/usr/bin/etcd", "#!/bin/sh\necho 'etcd Version: 3.3.25'\n", mode="0755")
+    refused(lab3, "restartable", ["[etcd-older-than-data]", "etcd is 3.3.25", "Install etcd 3.4"])
 
 
 @pytest.mark.parametrize("topology", ["container", "static-pod"])
