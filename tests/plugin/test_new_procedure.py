@@ -73,7 +73,6 @@ def test_undo(etcd):
 """
 
 SHARED_STEPS = """
-from alarm import ClearAlarm
 from fake_steps import HERE, test_can_be_undone, test_look, test_survivor
 from requorum.api import ACTS, Role, operations, precondition, step, uncorrected
 from requorum.problems import Problem
@@ -85,7 +84,6 @@ def test_preflight(etcd, cluster):
     with precondition("only the repair's own problem is waived, and only on its hosts"):
         is_repaired = etcd.name in cluster.diagnosis.repairs[0].hosts
         assert uncorrected(cluster.run, [other, quota]) == ([other] if is_repaired else [other, quota])
-        assert (("repair-needed", etcd.name) in [(p.code, p.host) for p in ClearAlarm(cluster.run).findings()]) == is_repaired
 
 
 @step(20, "Write the marker", on=Role.AFFECTED, when=ACTS)

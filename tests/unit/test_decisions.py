@@ -205,6 +205,22 @@ def test_a_check_names_the_fault_and_the_command_that_repairs_it(cluster: FakeCl
     assert fault.remedy == "`requorum recover` repairs this:\n  requorum recover -i prod.yaml"
 
 
+def test_a_repair_without_findings_of_its_own_is_named_by_its_title(cluster: FakeCluster) -> None:
+    run = cluster.examine(*map(healthy, range(3)), flags=Decisions(quota=2**33), mode="checks")
+    faults = {(fault.code, fault.summary) for fault in run.current_diagnosis.repairable}
+    assert faults == {("repair-needed", "It needs a repair: Raise the quota.")}
+
+
+@pytest.mark.parametrize(("last", "asked"), [(100, names(2)), (101, names(1, 2))])
+def test_damaged_data_needs_a_decision_only_if_its_wal_has_more(
+    cluster: FakeCluster, last: int, asked: tuple[str, ...]
+) -> None:
+    samples = {96: (2, 7)}
+    damaged = replace(data(1, last=(2, last), samples=samples, error="the database cannot be read"), db=None)
+    run = cluster.examine(leaderless(0, data(0, samples=samples)), stopped(1, damaged), unreachable(2))
+    assert run.current_diagnosis.advice[-1].endswith(f", run:\n  requorum plan -i prod.yaml {Decisions(lost=asked)}")
+
+
 @pytest.mark.parametrize("mode", ["plan", "abort"])
 def test_an_unknown_repair_is_neither_finished_nor_undone(cluster: FakeCluster, mode: Mode) -> None:
     written = replace(recovery_marker(), forces=False, repairs=(RepairWork("future", names(1)),))
