@@ -111,7 +111,7 @@ def test_live_data_needs_a_larger_quota(labs: Labs, members: int) -> None:
     print(
         refused(lab, "unfinished", ["[quota-full]", "keys /app/blobs/", "30 keys /rehearsal/", "--quota 64MiB"]).output
     )
-    assert_repaired(run_unchanged(lab, "--plan", "--quota", "64MiB"), "unfinished", f"={RAISED}")
+    assert_repaired(run_unchanged(lab, "--plan", "-v", "--quota", "64MiB"), "unfinished", f"={RAISED}")
     kill_after(lab, "StopEtcd", "--quota", "64MiB")
     done = run(lab)
     assert_repaired(done, "unfinished" if members > 1 else "restartable", "REPAIRED")
@@ -135,7 +135,7 @@ def test_quota_is_raised_after_a_forced_start(lab3: Lab) -> None:
     writes = out_of_space(lab3, is_live=True)
     empty(lab3, LOST)
     refused(lab3, "lost", ["[quota-full]", "keys /app/blobs/", "--quota 64MiB"])
-    assert_repaired(run_unchanged(lab3, "--plan", "--quota", "64MiB"), "lost", f"={RAISED}")
+    assert_repaired(run_unchanged(lab3, "--plan", "-v", "--quota", "64MiB"), "lost", f"={RAISED}")
     kill_after(lab3, "Defragment", "--quota", "64MiB")
     assert_repaired(run(lab3), "unfinished", "RECOVERED", "3 of 3 members")
     assert_quota(lab3, RAISED)
