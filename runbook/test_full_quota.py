@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from requorum.api import (
     FROM_SURVIVOR,
     Cluster,
+    ControlPlane,
     Executor,
     FreeSpace,
     Host,
@@ -176,9 +177,11 @@ def test_list_quota_task(cluster: Cluster) -> None:
 def restart_with_quota(host: Host, cluster: Cluster, members: Iterable[str], *, after: float) -> None:
     """Stop etcd, edit its quota and start it, unless it has the quota. An edit of a running pod would restart it too."""
     repair, peers = RaiseQuota(cluster.run), [name for name in members if name != host.name]
+    control_plane, paused = ControlPlane(cluster.run), list[str]()
 
     def start_again(executor: Executor) -> str:
         executor.apply(operations.space.start(host.facts))
+        executor.apply(control_plane.start(paused))
         return "etcd is running again"
 
     with precondition("every other member is healthy, so this one can restart", after=after, otherwise=PEER_ADVICE):
@@ -197,11 +200,17 @@ def restart_with_quota(host: Host, cluster: Cluster, members: Iterable[str], *, 
     ) as executor:
         if repair.is_pending_on(facts := read_quota_facts(host)):
             edits = operations.space.raise_quota(facts, repair.quota)
-            executor.apply([*operations.etcd.stop(facts), *edits, *operations.space.start(facts)])
+            if pause := control_plane.stop_for_member_restart(host.name):
+                paused.append(host.name)
+            executor.apply([*pause, *operations.etcd.stop(facts), *edits, *operations.space.start(facts)])
+            executor.apply(control_plane.start(paused))
     with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
         wait_until(host.etcd.is_healthy, timeout=60)
     with postcondition("the member has the new quota"):
         assert repair.is_in_effect(read_quota_facts(host)), "etcd is running with a smaller quota."
+    if paused and host.name not in FreeSpace(cluster.run).members:  # An API server may need writes to become ready.
+        with postcondition("the host's API server is ready, so the next one can stop"):
+            wait_for(control_plane.verifier(paused).check_ready, [], timeout=240)
 
 
 def read_quota_facts(host: Host) -> HostFacts:

@@ -176,6 +176,8 @@ class RaiseQuota(Repair):
         """Name the quota, and say whether a restart interrupts the cluster."""
         running = FreeSpace(self.run).members or self.run.hosts(Role.FINAL_MEMBERS)
         pause = " With fewer than three members, clients have to wait for each restart." if len(running) < 3 else ""
+        if set(self.run.hosts(Role.KUBERNETES)) & set(self.run.hosts(Role.PODS)):
+            pause += " An API server that uses only its own host's member will restart with it."
         return (
             f"{QUOTA} will be raised to {self.quota} ({readable(self.quota)}). "
             f"Running members will be restarted one at a time.{pause}"

@@ -220,6 +220,16 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         """Return the changes that stop the components on these hosts."""
         return [change for name in names for change in operations.stop(self._run.all_reached[name])]
 
+    def stop_for_member_restart(self, name: str) -> list[Change]:
+        """Return the changes that stop an API server whose only member is a pod that is about to restart.
+
+        It could not serve meanwhile, and the kubelet would wait for its answer before starting the pod.
+        """
+        is_in_the_way = (
+            name in self.hosts and self.is_stacked(name) and self._run.reached[name].advisor.is_run_by_kubelet
+        )
+        return self._on_each([name], operations.stop_api_server) if is_in_the_way else []
+
     def start(self, names: Iterable[str]) -> list[Change]:
         """Return the changes that start whatever is not running on these hosts.
 

@@ -29,6 +29,11 @@ def stop(facts: AnyFacts) -> list[Change]:
     return [StopComponents(facts.name, control_plane_of(facts).components)]
 
 
+def stop_api_server(facts: AnyFacts) -> list[Change]:
+    """Stop the API server on a host, unless it is stopped already."""
+    return [StopComponents(facts.name, (API,), GRACE_SECONDS)] if API in control_plane_of(facts).active else []
+
+
 def set_endpoints(
     facts: AnyFacts, wanted: Collection[str], urls: Mapping[str, str], known: HostAddresses
 ) -> list[Change]:
