@@ -145,4 +145,6 @@ def test_kubeadm_with_the_api_servers_certificate(labs: Labs) -> None:
         new = certificate(lab, *place)
         assert (new.subject, new.not_valid_after_utc > now) == (old.subject, True)
         assert names_in(new) >= names_in(old)
+    on_all(lab, "mv /etc/kubernetes/replaced-by-requorum-* /root/replaced")  # These are kept, and are no leftovers.
+    assert certificate(lab, "cp-2", f"/root/replaced{pki}/apiserver-etcd-client.crt").not_valid_after_utc < now
     assert_control_plane(lab, objects)
