@@ -37,6 +37,27 @@ def manually_forced_members(roles: Roles) -> set[str]:
     return {name for name in roles.hosts(ManualForceRepair.role()) if name in staying and roles.reached[name].forced}
 
 
+@role
+def unforced_late(roles: Roles) -> set[str]:
+    """Select the serving pods with the flag that the quorum needs until the stopped members have started."""
+    found = roles.diagnosis
+    if not found.to_start or found.is_survivor_exposed:  # An exposed survivor is stopped, and starts with the others.
+        return set()
+    serving = {name: roles.reached[name] for name in found.members if roles.reached[name].api.is_healthy}
+    return {
+        name
+        for name, facts in serving.items()
+        if name in roles.hosts(ManualForceRepair.role()) and operations.manual_force.is_in_manifest(facts)
+        if (listed := facts.api.members) and len(serving) - 1 < listed.quorum
+    }
+
+
+@role
+def unforced_early(roles: Roles) -> set[str]:
+    """Select the other hosts with the flag."""
+    return set(roles.hosts(ManualForceRepair.role())) - set(roles.hosts(unforced_late))
+
+
 @step(22.5, "Compare the stopped histories again", on=HistoryRepair.role(once=True), when=FROM_SURVIVOR)
 def test_compare_histories(cluster: Cluster) -> None:
     """Clients may have written to another history between the survey and its fence."""
@@ -44,29 +65,27 @@ def test_compare_histories(cluster: Cluster) -> None:
         require(HistoryRepair(cluster.run).check_no_new_writes())
 
 
-@step(29.05, "Remove the manual --force-new-cluster", on=ManualForceRepair.role(), when=FROM_SURVIVOR)
+@step(29.05, "Remove the manual --force-new-cluster", on=unforced_early, when=FROM_SURVIVOR)
 def test_remove_manual_force(host: Host, cluster: Cluster) -> None:
-    """Every start with the flag drops the other members, so it is removed before any repair starts etcd.
+    """Every start with the flag drops the other members, so it is removed before any repair starts this member.
 
     A service keeps running. A pod has to stop for the edit of its manifest, so the hosts go one at a time.
     """
-    facts = host.facts
-    stops = operations.manual_force.is_in_manifest(facts)
-    keeps_serving = facts.api.is_healthy and host.name in cluster.diagnosis.members
-    with action("remove the flag from etcd's settings", otherwise=host.etcd.log_advice) as executor:
-        if stops:
-            stop_pod(executor, host, cluster)
-        current = host.etcd.read_facts("conf", "unit")
-        other_files = ManualForceRepair(cluster.run).read_other_files(facts if cluster.run.model else current)
-        executor.apply(operations.manual_force.remove_flag(current, other_files))
-        if stops and keeps_serving:
-            executor.apply(operations.etcd.restart_if_forced(replace(current, processes=()), seconds_to_load(facts)))
-    with postcondition("no setting enables the flag", otherwise="Remove it there by hand, then rerun."):
-        places = host.etcd.read_facts("conf", "unit").unit.forces
-        assert not places, f"It is still in {', '.join(places)}."
-    if stops and keeps_serving:
-        with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
-            wait_until(host.etcd.is_healthy, timeout=60)
+    remove_flag(host, cluster)
+
+
+@step(30.9, "Remove the flag from a pod that the quorum needed", on=unforced_late, when=FROM_SURVIVOR)
+def test_remove_manual_force_late(host: Host, cluster: Cluster) -> None:
+    """The members that were stopped now keep the quorum. No earlier step restarts a member that is serving."""
+    found = cluster.diagnosis
+    peers = sorted({*found.members, *found.to_start} - {host.name})
+    with precondition(
+        "every other member is healthy, so this one can restart",
+        after=30.8,
+        otherwise="Read etcd's log on those hosts, correct the fault, and rerun. Do not restart this member.",
+    ):
+        wait_for(lambda: [name for name in peers if not cluster.member(name).is_healthy()], [], timeout=60)
+    remove_flag(host, cluster)
 
 
 @step(58.6, "Restart the manually forced member", on=manually_forced_members, when=FROM_SURVIVOR)
@@ -86,6 +105,27 @@ def test_restart_forced_member(host: Host, cluster: Cluster) -> None:
 
 
 # The details of the steps above
+
+
+def remove_flag(host: Host, cluster: Cluster) -> None:
+    """Edit the settings. A pod is stopped for that, and is started again if it was a serving member."""
+    facts = host.facts
+    stops = operations.manual_force.is_in_manifest(facts)
+    keeps_serving = facts.api.is_healthy and host.name in cluster.diagnosis.members
+    with action("remove the flag from etcd's settings", otherwise=host.etcd.log_advice) as executor:
+        if stops:
+            stop_pod(executor, host, cluster)
+        current = host.etcd.read_facts("conf", "unit")
+        other_files = ManualForceRepair(cluster.run).read_other_files(facts if cluster.run.model else current)
+        executor.apply(operations.manual_force.remove_flag(current, other_files))
+        if stops and keeps_serving:
+            executor.apply(operations.etcd.restart_if_forced(replace(current, processes=()), seconds_to_load(facts)))
+    with postcondition("no setting enables the flag", otherwise="Remove it there by hand, then rerun."):
+        places = host.etcd.read_facts("conf", "unit").unit.forces
+        assert not places, f"It is still in {', '.join(places)}."
+    if stops and keeps_serving:
+        with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+            wait_until(host.etcd.is_healthy, timeout=60)
 
 
 def stop_pod(executor: Executor, host: Host, cluster: Cluster) -> None:

@@ -55,7 +55,7 @@ def test_restart_with_certificates(host: Host, cluster: Cluster) -> None:
     """etcd keeps seeing a file that is mounted by itself, or that systemd has copied as a credential."""
     with action("restart etcd", otherwise=host.etcd.log_advice) as executor:
         executor.apply([*operations.etcd.stop(host.facts), *operations.etcd.start_without_quorum(host.facts)])
-    if not cluster.diagnosis.down:
+    if CertificateRepair(cluster.run).can_serve_after_restart(host.name):
         with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
             wait_until(host.etcd.is_healthy, timeout=60)
 

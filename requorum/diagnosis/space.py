@@ -8,6 +8,7 @@ from dataclasses import replace
 from requorum.audit.text import size as readable
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import NOSPACE, configured_quota, database_bytes, has_alarm, running_quota
+from requorum.diagnosis.preflight.requirements import Use, check_space
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines, rerun_with
 from requorum.etcd.storage.usage import Usage
@@ -68,6 +69,13 @@ def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Pro
     )
     deletion = "While the cluster has quorum, you can instead delete keys that you do not need, and rerun."
     return [Problem("quota-full", facts.name, summary, *_ask_for_quota(usage.size, deletion))]
+
+
+def check_room_to_defragment(facts: HostFacts, size: int, *, is_survivor: bool) -> list[Problem]:
+    """Return a problem if a member cannot write a new database of this size beside its old one and its backups."""
+    backups = facts.machine.data_used if not facts.api.is_healthy else database_bytes(facts) if is_survivor else 0
+    pending = 0 if facts.marker else backups  # An earlier run may have taken this space already.
+    return check_space(facts, [Use("data", size, "the defragmented database"), Use("backup", pending, "the backup")])
 
 
 def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:

@@ -25,6 +25,7 @@ from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
 
 _WRITING = "writing-but-not-responding"
+_FAULTY_PEER = "faulty peer certificate"
 
 
 class CertificateRepair(Repair):
@@ -53,6 +54,15 @@ class CertificateRepair(Repair):
             if (facts.has_data or may_join(self.run.inventory, name)) and not renewal.begun_kinds(facts)
             if renewal.find_faults(facts, reached) and not renewal.check_can_sign(facts, reached)
         ]
+
+    def details(self) -> Mapping[str, str]:
+        """Return whose peer certificate is faulty. A resumed run sees only the new file, which etcd may not be using."""
+        reached = self.run.reached
+        return {
+            name: _FAULTY_PEER
+            for name, facts in reached.items()
+            if any(fault.kind == "peer" for fault in renewal.find_faults(facts, reached))
+        }
 
     def disregard_fault(self, survey: Survey) -> Survey:
         """Count the certificates as correct. Beside a quorum, a database that is being written counts as readable."""
@@ -154,6 +164,26 @@ class CertificateRepair(Repair):
         yield from about(
             restarted, "Restart", "etcd cannot see new files there, so it will restart, one host at a time."
         )
+
+    def can_serve_after_restart(self, name: str) -> bool:
+        """Return whether this member will find a quorum, in which case it must serve before the next one stops.
+
+        It may find none while a member that restarts later still uses a faulty peer certificate.
+        """
+        found, reached = self.run.current_diagnosis, self.run.reached
+        if not found.down:
+            return True
+        hosts, faulty = self.run.inventory.host_names, {*dict(self.work.details), *self.details()}
+        running = [reached[one] for one in found.members if not is_stopped(reached[one])]
+        later = hosts[hosts.index(name) + 1 :]
+        if any(facts.name in later and facts.name in faulty and renewal.needs_restart(facts) for facts in running):
+            return False
+        on_disk = [facts.data for facts in running if facts.data]
+        if any(data.busy for data in on_disk):  # The writes hide the member list, but show that there is a quorum.
+            return True
+        newest = max(on_disk, key=lambda data: data.last or (0, 0))
+        voters = {member.id for member in newest.members if not member.is_learner}
+        return sum(data.node_id in voters for data in on_disk) > len(voters) // 2
 
     def is_past_no_return(self) -> bool:
         """Return whether a member serves, or has served, with new certificates. The old ones would take it down again."""

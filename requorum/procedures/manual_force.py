@@ -41,7 +41,7 @@ class ManualForceRepair(Repair):
         run, found = self.run, self.run.current_diagnosis
         text = "--force-new-cluster will be removed from the settings. A member that runs with it will be restarted."
         members = [facts for name, facts in run.reached.items() if name in run.hosts(Role.FINAL_MEMBERS)]
-        interrupts = len(found.members) < 3 and any(
+        interrupts = len({*found.members, *found.to_start}) < 3 and any(
             facts.forced and not can_restart_last(facts, members, list(run.all_reached.values()))
             for facts in members
             if facts.name in found.members and facts.api.is_healthy

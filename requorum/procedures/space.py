@@ -90,18 +90,25 @@ class FreeSpace(Repair):
         )
 
     def conclude(self, found: Diagnosis) -> Diagnosis:
-        """Refuse if the live data fills the quota. If it cannot be measured, the defragmentation will show its size."""
+        """Refuse if the live data fills the quota or a disk. If it is not measured, the disks must hold the whole file."""
         found = super().conclude(found)
         source = self.run.reached.get(found.survivor)
         if found.rollback or source is None or not self.members:
             return found
         tightest, quota = _smallest_quota(self.run)
-        if database_bytes(source) <= quota // 2:
-            return found
-        try:
-            return found.refused(space.check_live_data_fits(self._usage(source), tightest, quota))
-        except (DataError, OSError, RemoteError, ValueError) as error:
-            return replace(found, proof=(*found.proof, f"The live data could not be measured: {error}"))
+        size = database_bytes(source)
+        if size > quota // 2:
+            try:
+                usage = self._usage(source)
+            except (DataError, OSError, RemoteError, ValueError) as error:
+                found = replace(found, proof=(*found.proof, f"The live data could not be measured: {error}"))
+            else:
+                found, size = found.refused(space.check_live_data_fits(usage, tightest, quota)), usage.size
+        return found.refused(
+            problem
+            for name in self.members
+            for problem in space.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
+        )
 
     def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
         """Return a quota that is too small for a database that this run does not shrink."""

@@ -6,9 +6,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from requorum.diagnosis.preflight import renewal
 from requorum.diagnosis.preflight.renewal import needs_restart
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
@@ -19,10 +21,12 @@ from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.certificates import Certificates
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
+from requorum.operations.marker import marker_for
 from requorum.parsing.urls import host_of
 from requorum.procedures import inspection
 from requorum.procedures.certificates import CertificateRepair
 from requorum.procedures.registry import Procedures, repairable_faults
+from runbook import test_wrong_certificates as steps
 from tests.unit import builders
 from tests.unit.builders import (
     conf,
@@ -42,6 +46,7 @@ from tests.unit.builders import (
     unit,
 )
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, files, public
+from tests.unit.test_runbook_host import without_action
 
 KEY = Ca(keys=(CaKey("/etc/etcd/ca-key.pem", public("ca")),))
 LONG_AGO = NOW - timedelta(days=4000)
@@ -171,3 +176,42 @@ def test_a_file_that_is_mounted_by_itself_needs_a_restart() -> None:
     host = replace(facts(0), conf=conf(0, **CONF), certificates=expired(0))
     for path, expected in (("/etc/etcd", False), ("/etc/etcd/peer.crt", True)):
         assert needs_restart(replace(host, unit=replace(unit(), volumes=((path, path),)))) is expected
+
+
+def awaited_restarts(run: Run, monkeypatch: pytest.MonkeyPatch) -> tuple[str, ...]:
+    """Run the restart step on fake hosts, and return those whose health it waits for."""
+    awaited: list[str] = []
+    without_action(monkeypatch, steps)
+    monkeypatch.setattr(steps, "wait_until", lambda host, **_: awaited.append(host))
+    for module in (steps, renewal):
+        monkeypatch.setattr(module, "needs_restart", lambda _: True)
+    assert run.current_diagnosis.down
+    assert run.hosts(steps.old_files_in_use)
+    for one in run.hosts(steps.old_files_in_use):
+        host = SimpleNamespace(name=one, facts=run.reached[one], etcd=SimpleNamespace(is_healthy=one, log_advice=""))
+        steps.test_restart_with_certificates(host, SimpleNamespace(run=run, diagnosis=run.diagnosis))
+    return tuple(awaited)
+
+
+@pytest.mark.parametrize(
+    ("states", "awaited"),
+    [
+        ((writing, writing, writing), (0, 1, 2)),
+        ((leaderless, leaderless, leaderless), (0, 1, 2)),
+        ((leaderless, leaderless, stopped), (0, 1)),
+        ((leaderless, stopped, stopped), ()),
+    ],
+)
+def test_a_hidden_quorum_with_valid_peer_certificates_is_kept(
+    monkeypatch: pytest.MonkeyPatch, states: tuple[Callable[[int], HostFacts], ...], awaited: tuple[int, ...]
+) -> None:
+    find = renewal.find_faults
+    monkeypatch.setattr(renewal, "find_faults", lambda *args: [one for one in find(*args) if one.kind == "server"])
+    run = run_for(*(state(n) for n, state in enumerate(states)), faulty=ALL_EXPIRED)
+    assert awaited_restarts(run, monkeypatch) == names(*awaited)
+
+
+def test_no_restart_waits_for_peers_that_still_use_expired_certificates(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = run_for(*map(leaderless, range(3)), faulty=ALL_EXPIRED)
+    resumed = run_for(*(replace(one, marker=marker_for(one, run.marker)) for one in run.reached.values()), faulty={})
+    assert awaited_restarts(run, monkeypatch) == awaited_restarts(resumed, monkeypatch) == names(2)

@@ -9,14 +9,17 @@ from pathlib import Path
 
 import pytest
 
+from requorum.api import uncorrected
 from requorum.audit.records import ABORT_TOO_LATE, Mode
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import check_quota
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
+from requorum.facts.agreement import Agreement
 from requorum.facts.host import HostFacts
 from requorum.operations.marker import marker_for
 from requorum.procedures import inspection, space
@@ -50,8 +53,12 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
     return examined
 
 
+def with_free(facts: HostFacts, free: int = 10 * GIB) -> HostFacts:
+    return replace(facts, machine=replace(facts.machine, data_free=free))
+
+
 def full(n: int, *, alarm: bool = True) -> HostFacts:
-    facts, errors = healthy(n), ("memberID:1 alarm:NOSPACE ",) * alarm
+    facts, errors = with_free(healthy(n)), ("memberID:1 alarm:NOSPACE ",) * alarm
     assert facts.api.status is not None
     api = replace(facts.api, status=replace(facts.api.status, errors=errors, db_bytes=2 * GIB))
     return replace(facts, api=api, processes=(replace(process(), environ={"ETCD_DATA_DIR": facts.conf.data_dir}),))
@@ -60,7 +67,7 @@ def full(n: int, *, alarm: bool = True) -> HostFacts:
 def full_on_disk(n: int) -> HostFacts:
     found = data(n)
     assert found.db is not None
-    return leaderless(n, replace(found, db=replace(found.db, alarms=(Alarm(1, "NOSPACE"),), size=2 * GIB)))
+    return with_free(leaderless(n, replace(found, db=replace(found.db, alarms=(Alarm(1, "NOSPACE"),), size=2 * GIB))))
 
 
 def with_quota(n: int, facts: HostFacts, quota: int) -> HostFacts:
@@ -137,7 +144,7 @@ def test_a_flag_outside_the_settings_is_refused(examine: Examine) -> None:
 
 
 def test_a_resumed_run_remembers_the_quota_and_includes_the_stopped_member(examine: Examine) -> None:
-    hosts = marked(examine(*FULL, quota=4 * GIB), stopped(0), *FULL[1:])
+    hosts = marked(examine(*FULL, quota=4 * GIB), with_free(stopped(0)), *FULL[1:])
     run = examine(*hosts)
     assert (run.acts, RaiseQuota(run).quota, FreeSpace(run).members) == (True, 4 * GIB, [*names(0, 1, 2)])
     assert RaiseQuota(examine(FULL[0], *hosts[1:])).quota == 4 * GIB
@@ -154,3 +161,29 @@ def test_an_abort_is_refused_after_the_compaction_or_an_edit(examine: Examine) -
     assert codes(examine(*hosts, mode="abort", compacted=7)) == []
     assert codes(examine(*hosts, mode="abort", compacted=50)) == [ABORT_TOO_LATE]
     assert codes(examine(with_quota(0, hosts[0], 4 * GIB), *hosts[1:], mode="abort", compacted=7)) == [ABORT_TOO_LATE]
+
+
+@pytest.mark.parametrize(("live", "is_refused"), [(1000, False), (GIB, True), (0, True)])
+def test_every_member_needs_disk_space_for_the_defragmentation(examine: Examine, live: int, is_refused: bool) -> None:
+    run = examine(*FULL[:2], with_free(full(2), GIB // 2), live=live)
+    problems = [(one.code, one.host) for one in run.current_diagnosis.problems]
+    assert (run.acts, problems) == (not is_refused, [("data-no-space", *names(2))] * is_refused)
+
+
+def test_corrupt_together_with_nospace_is_refused(examine: Examine) -> None:
+    def with_corrupt(facts: HostFacts) -> HostFacts:
+        assert facts.api.status is not None
+        status = replace(facts.api.status, errors=(*facts.api.status.errors, "memberID:1 alarm:CORRUPT "))
+        return replace(facts, api=replace(facts.api, status=status), agreement=Agreement(names(0, 1, 2), 1))
+
+    run = examine(*map(with_corrupt, FULL))
+    assert (run.acts, codes(run)) == (False, ["alarm-corrupt"])
+
+
+@pytest.mark.parametrize("kinds", [("CORRUPT",), ("CORRUPT", "NOSPACE")])
+def test_no_repair_excuses_a_corrupt_survivor_without_quorum(examine: Examine, kinds: tuple[str, ...]) -> None:
+    found = data(0)
+    assert found.db is not None
+    survivor = leaderless(0, replace(found, db=replace(found.db, alarms=tuple(Alarm(1, kind) for kind in kinds))))
+    run = examine(survivor, emptied(1), emptied(2))
+    assert [one.code for one in uncorrected(run, check_quota(survivor, survivor))] == ["survivor-corrupt"]

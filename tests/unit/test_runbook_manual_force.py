@@ -1,0 +1,50 @@
+"""A pod is not stopped for the removal of its flag while the quorum needs it. The hosts are fakes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.engine.run import Run
+from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.procedures import inspection
+from requorum.procedures.registry import Procedures
+from runbook import test_manual_attempts as steps
+from runbook import test_stopped_members
+from tests.unit.builders import healthy, inventory, members, names, stopped, survey
+
+EARLY, START, LATE = (
+    getattr(one, ATTRIBUTE)
+    for one in (
+        steps.test_remove_manual_force,
+        test_stopped_members.test_start_members,
+        steps.test_remove_manual_force_late,
+    )
+)
+
+
+@pytest.mark.parametrize(
+    ("size", "serving", "flagged", "is_pod", "is_late"),
+    [
+        (3, 2, 0, True, True),
+        (3, 2, 1, True, True),
+        (5, 3, 1, True, True),
+        (5, 4, 1, True, False),
+        (3, 3, 1, True, False),
+        (3, 2, 2, True, False),
+        (3, 2, 1, False, False),
+    ],
+)
+def test_the_edit_waits_for_the_stopped_members_if_the_quorum_needs_the_pod(
+    monkeypatch: pytest.MonkeyPatch, size: int, serving: int, flagged: int, is_pod: bool, is_late: bool
+) -> None:
+    monkeypatch.setattr(steps.operations.manual_force, "is_in_manifest", lambda _: is_pod)
+    hosts = [healthy(n, members(*range(size))) if n < serving else stopped(n) for n in range(size)]
+    hosts[flagged] = replace(hosts[flagged], unit=replace(hosts[flagged].unit, forces=("/etc/etcd.yaml",)))
+    run = Run("plan", inventory(size), Path("unused"), "r1", "ada@desk", 1, (), survey(*hosts))
+    run.diagnosis = inspection._diagnose(run, Procedures(run).all)
+    assert run.acts, run.diagnosis.problems
+    assert EARLY.number < START.number < LATE.number
+    assert (run.hosts(EARLY.on), run.hosts(LATE.on)) == (((), names(flagged)) if is_late else (names(flagged), ()))
