@@ -46,7 +46,7 @@ def full_survivor(roles: Roles) -> set[str]:
 
 
 @role
-def full_cluster_once(roles: Roles) -> tuple[str, ...]:
+def full_once_once(roles: Roles) -> tuple[str, ...]:
     """Select the control node, if space is to be freed."""
     return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) else ()
 
@@ -108,7 +108,7 @@ def test_compact(host: Host) -> None:
         wait_until(host.etcd.is_healthy, timeout=60)
 
 
-@step(47.25, "Defragment the members, the leader last", on=full_cluster_once, when=FROM_SURVIVOR)
+@step(47.25, "Defragment the members, the leader last", on=full_once_once, when=FROM_SURVIVOR)
 def test_defragment(cluster: Cluster) -> None:
     """A member answers no request while it is defragmented, so each one must serve again before the next begins."""
     members = FreeSpace(cluster.run).members
