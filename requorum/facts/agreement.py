@@ -12,6 +12,6 @@ class Agreement:
     hosts: tuple[str, ...]
     revision: int
     ahead_of: frozenset[str] = frozenset()
-    """The hosts that have applied fewer writes at the same Raft index."""
+    """The hosts that lack, or may lack, a write that this group has."""
     differences: tuple[str, ...] = ()
     """The first keys that differ from those of the largest group, without their values."""

@@ -71,6 +71,7 @@ class ReplaceMembers(Repair):
         if not hosts:
             return found
         details = dict(begun.details) | {one.member: one.reason for one in found.replaced if one.member}
+        details |= {f"ahead {name}": HAS_MORE for name in found.ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
         disagreement, loss = self._disagreement, found.loss
         if loss and HAS_MORE in details.values():

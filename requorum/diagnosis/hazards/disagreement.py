@@ -1,7 +1,7 @@
 """Decide whose data is kept when the members of one running cluster differ, or etcd has raised the CORRUPT alarm.
 
-Invariant: the data of a majority of the voters is kept, unless the operator names a survivor. A member that has applied
-more writes than the kept ones is replaced only if the loss is accepted, and so is a majority.
+Invariant: the data of a majority of the voters is kept, unless the operator names a survivor. A member that may have
+writes that the kept ones lack is replaced only if the loss is accepted, and so is a majority.
 """
 
 from __future__ import annotations
@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
 from requorum.diagnosis.verdict.replacement import recorded_reasons
-from requorum.diagnosis.wording import lines, rerun_with
+from requorum.diagnosis.wording import command, lines, rerun_with
 from requorum.facts.agreement import Agreement
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
@@ -21,7 +22,7 @@ from requorum.problems import Problem
 
 DIFFERS = "Its data differs from that of the members that stay."
 HAS_MORE = "Its data differs, and may include writes that the members that stay lack."
-NOT_COMPARED = "It is down while the CORRUPT alarm is raised, so its data cannot be compared."
+NOT_COMPARED = "It is down while the members' data is in doubt, so its own cannot be compared."
 
 
 @dataclass(frozen=True)
@@ -48,11 +49,11 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
     majority = groups[0] if len(groups[0].hosts) > voters // 2 else None
     kept = next((group for group in groups if named in group.hosts), majority)
     if kept is None:
-        return Disagreement(hosts, evidence, problems=(_no_majority(hosts),))
+        return Disagreement(hosts, evidence, problems=(_no_majority(groups),))
     others = [group for group in groups if group != kept]
     richer = [name for group in others if group == majority or group.ahead_of & set(kept.hosts) for name in group.hosts]
     rejected = {name: HAS_MORE if name in richer else DIFFERS for group in others for name in group.hosts}
-    if has_alarm:
+    if has_alarm or kept != majority:
         rejected |= {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
     is_undecided = richer and not inventory.etcd.accept_loss
     return Disagreement(hosts, evidence, rejected, (_may_lose(kept, richer),) if is_undecided else ())
@@ -79,7 +80,10 @@ def _describe(groups: Sequence[Agreement]) -> list[str]:
     ]
 
 
-def _no_majority(hosts: Sequence[str]) -> Problem:
+def _no_majority(groups: Sequence[Agreement]) -> Problem:
+    """Return the refusal, with one command for each version of the data. None of them is recommended."""
+    hosts = [group.hosts[0] for group in groups]
+    choices = [Decisions(survivor=name, accept_loss=any(name in one.ahead_of for one in groups)) for name in hosts]
     return Problem(
         "members-differ",
         "",
@@ -87,6 +91,8 @@ def _no_majority(hosts: Sequence[str]) -> Problem:
         lines(
             f"Read the differing keys on {', '.join(hosts)}, and choose the host whose data is right.",
             "Then rerun with `--survivor HOST`. The members that differ from it are backed up and replaced.",
+            "Run one of these commands:",
+            *(command(invocation.command("recovery", adding=choice)) for choice in choices),
         ),
     )
 

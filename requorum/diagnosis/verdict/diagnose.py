@@ -152,6 +152,8 @@ class Diagnosis:
     """The faults that those repairs correct, as a check reports them."""
     to_start: tuple[str, ...] = ()
     """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
+    ahead: tuple[str, ...] = ()
+    """Those of `others` that have committed more than any member of a restarted cluster has."""
 
     @property
     def acts(self) -> bool:
@@ -479,7 +481,8 @@ def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...
         verdict=Verdict.RESTARTABLE,
         proof=(*proof, f"{have}, which is enough for a quorum. Do not force a new cluster."),
         survivor=plan.survivor,
-        loss=restart.NO_LOSS,
+        loss=plan.loss,
+        ahead=plan.ahead,
         members=_in_order(inventory, plan.members),
         to_start=plan.to_start,
         others=_in_order(inventory, plan.others),

@@ -2,6 +2,7 @@
 
 Invariant: without quorum, members are started only if those that keep their data are a majority. One of them then has
 every committed write. The reached voters without data are fenced first, and the member with the newest WAL starts first.
+A reverted disk breaks that guarantee, so data that shows later commits is replaced only if the loss is accepted.
 """
 
 from __future__ import annotations
@@ -9,17 +10,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.addresses import without_moved
 from requorum.diagnosis.preflight.start_failures import check_certificates, in_start_order
 from requorum.diagnosis.preflight.stopped import check_startable, is_to_start, recorded_start
 from requorum.diagnosis.verdict.lineage import can_follow
-from requorum.diagnosis.verdict.members import ClassifiedMember, MemberState, Outage, Quorum, may_join
+from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
 from requorum.diagnosis.verdict.unreachable import (
     Survey,
     expected_host,
     shows_signs_of_life,
     unreachable_member_problem,
 )
+from requorum.diagnosis.wording import lines, rerun_with
 from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
@@ -38,6 +41,8 @@ class Restart:
     joiners: set[str]
     removals: tuple[Member, ...]
     problems: list[Problem]
+    ahead: tuple[str, ...]
+    loss: str
 
 
 def plan_restart(outage: Outage) -> Restart | None:
@@ -66,7 +71,11 @@ def plan_restart(outage: Outage) -> Restart | None:
     if removals or joiners or not _are_down(unknown, outage.survey):
         problems += [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
     survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == inventory.etcd.survivor))
-    return Restart(survivor.name, members, tuple(f.name for f in stopped), others, joiners, removals, problems)
+    ahead = _find_later_commits(hosts, keeping)
+    problems += [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
+    loss = lines(*(f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items())) or NO_LOSS
+    to_start = tuple(facts.name for facts in stopped)
+    return Restart(survivor.name, members, to_start, others, joiners, removals, problems, tuple(ahead), loss)
 
 
 def stopped_members(quorum: Quorum) -> tuple[str, ...]:
@@ -80,6 +89,34 @@ def can_leave_unreachable(quorum: Quorum) -> bool:
     starts = stopped_members(quorum) or any(map(recorded_start, quorum.hosts.reached))
     changes_list = quorum.to_remove or quorum.joiners
     return bool(starts) and not changes_list and _are_down(quorum.having(MemberState.UNKNOWN), quorum.hosts.survey)
+
+
+def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
+    """Describe the gap for each host that has committed beyond the last index of every kept member."""
+    data = {facts.name: facts.data for facts in hosts.current if facts.data}
+    end = max(max(one.last_committed, one.last[1] if one.last else 0) for name, one in data.items() if name in keeping)
+    return {
+        name: f"It has committed Raft index {one.last_committed}, but the members that stay end at index {end}."
+        for name, one in data.items()
+        if one.last_committed > end
+    }
+
+
+def _is_loss_accepted(hosts: Hosts, name: str) -> bool:
+    """Return whether a host's writes may be dropped. For unreadable data, declaring the host lost says so too."""
+    is_unreadable = any(facts.name == name and facts.data and facts.data.error for facts in hosts.current)
+    return hosts.inventory.etcd.accept_loss or (is_unreadable and hosts.inventory.host(name).lost)
+
+
+def _ahead_problem(name: str, gap: str) -> Problem:
+    accept = Decisions(accept_loss=True)
+    remedy = lines(
+        "The other members' disks may have been reverted. If their newer data exists, put it back and rerun.",
+        f"To continue without those writes, {rerun_with(accept)}. This member's data is backed up.",
+    )
+    return Problem(
+        "diverged-member-ahead", name, f"{gap} Replacing it would lose the writes in between.", remedy, accept
+    )
 
 
 def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:

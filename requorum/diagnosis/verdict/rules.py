@@ -25,7 +25,7 @@ from requorum.diagnosis.preflight.start_failures import (
     start_advice,
     start_command,
 )
-from requorum.diagnosis.preflight.stopped import check_startable, is_to_start
+from requorum.diagnosis.preflight.stopped import check_startable, is_stopped, is_to_start
 from requorum.diagnosis.restore.records import find_superseded
 from requorum.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
@@ -231,7 +231,8 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     if not leaving or len(staying) >= quorum.listed.quorum or (can_shrink and hosts.inventory.etcd.survivor in staying):
         return []
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
-    remedy = "Add a member, or recover any failed one without `--replace`. Then replace one member at a time."
+    without = " without `--replace`" if any(host.replace for host in hosts.inventory.etcd.hosts) else ""
+    remedy = f"Add a member, or recover any failed one{without}. Then replace one member at a time."
     if can_shrink:
         remedy += (
             f"\nTo let the cluster shrink until the hosts have rejoined, {rerun_with(Decisions(survivor=staying[0]))}."
@@ -246,7 +247,7 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
     """
     needed, healthy = quorum.listed.quorum, len(quorum.hosts.healthy)
     removals = [one.member for one in quorum.to_remove]
-    if healthy >= needed or all(member.is_learner for member in removals):
+    if healthy + _count_renewed_voters(quorum) >= needed or all(member.is_learner for member in removals):
         return []
     return [
         Problem(
@@ -430,6 +431,23 @@ def members_can_be_started(outage: Outage) -> list[Problem]:
             ),
         )
     ]
+
+
+def _count_renewed_voters(quorum: Quorum) -> int:
+    """Count the running voters that stay, and cannot be queried until their certificates are replaced.
+
+    The run verifies them with the members that it starts, which is before the removals but after the fence. So they do
+    not count if a member that is fenced may be voting in their place.
+    """
+    if any(one.facts and not one.member.is_learner and _may_be_voting(one.facts) for one in quorum.to_remove):
+        return 0
+    kept = [one.facts for one in quorum.having(MemberState.INTACT) if one.facts]
+    return sum(bool(facts.certificates.renewed) and is_to_start(facts) and not is_stopped(facts) for facts in kept)
+
+
+def _may_be_voting(facts: HostFacts) -> bool:
+    data = facts.data
+    return not is_stopped(facts) and not (data and (data.empty or data.unwritten or data.crash))
 
 
 def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:

@@ -102,21 +102,29 @@ class _Members:
     def with_differences(self, groups: Sequence[Agreement], revisions: Mapping[str, int]) -> list[Agreement]:
         """Add the differing keys, and what they show about skipped writes. Clients can hide a small lag in revisions."""
         found, largest = {group.hosts[0]: group for group in groups}, groups[0].hosts[0]
+        behind = {(name, group.hosts[0]) for group in groups for name in group.ahead_of}
         for first, second in combinations(found, 2):
+            ahead = [(first, second), (second, first)]  # Either may have more, until the keys show otherwise.
             try:
-                keys = self._differing_pages((first, second), revisions)
+                keys, is_complete = self._differing_pages((first, second), revisions)
             except _FAILURES:
                 found[second] = replace(found[second], differences=("The keys could not be listed.",))
-                continue
-            if first == largest:
-                found[second] = replace(found[second], differences=_describe(keys[second], keys[first], first))
-            for one, other in ((first, second), (second, first)):
-                if any(_is_later(record, keys[other].get(key)) for key, record in keys[one].items()):
-                    found[one] = replace(found[one], ahead_of=found[one].ahead_of | set(found[other].hosts))
+            else:
+                if first == largest:
+                    found[second] = replace(found[second], differences=_describe(keys[second], keys[first], first))
+                ahead = [
+                    (one, other)
+                    for one, other in ahead
+                    if _may_have_more(keys[one], keys[other], is_behind=(one, other) in behind, is_complete=is_complete)
+                ]
+            for one, other in ahead:
+                found[one] = replace(found[one], ahead_of=found[one].ahead_of | set(found[other].hosts))
         return list(found.values())
 
-    def _differing_pages(self, two: Sequence[str], revisions: Mapping[str, int]) -> dict[str, dict[bytes, _Record]]:
-        """Return each member's keys in the first pages that differ. No other page is transferred."""
+    def _differing_pages(
+        self, two: Sequence[str], revisions: Mapping[str, int]
+    ) -> tuple[dict[str, dict[bytes, _Record]], bool]:
+        """Return each member's keys in the first pages that differ, and whether all other pages are equal."""
         bounds = encode_bounds(page_bounds(self.remotes[two[0]], self.facts[two[0]]))
 
         def pages(through: str) -> dict[str, str]:  # Each page is one line.
@@ -128,7 +136,7 @@ class _Members:
         for number in numbers[:_PAGES_FETCHED]:
             for name, text in pages(f"sed -n {number}p").items():
                 keys[name] |= _parse_page(text)
-        return keys
+        return keys, len(numbers) <= _PAGES_FETCHED
 
     def _run(self, name: str, script: str, stdin: bytes | None = None) -> str:
         """Return the output of a script. It has keys and values, so it is not recorded."""
@@ -149,9 +157,18 @@ def _parse_page(text: str) -> dict[bytes, _Record]:
     }
 
 
-def _is_later(record: _Record, other: _Record | None) -> bool:
-    """Return whether two members have stored the same write, and the first under a higher revision."""
-    return other is not None and record[1:] == other[1:] and record.revision > other.revision
+def _may_have_more(
+    own: Mapping[bytes, _Record], other: Mapping[bytes, _Record], *, is_behind: bool, is_complete: bool
+) -> bool:
+    """Return whether a member may have a write that the other lacks.
+
+    Another value at the same version and revision is damage, not a write. A key that only a member at a lower revision
+    has counts as a deletion that it has skipped.
+    """
+    shared = own.keys() & other.keys()
+    if any(own[key].version > other[key].version or own[key].revision > other[key].revision for key in shared):
+        return True
+    return not is_behind and (len(own) > len(shared) or not is_complete)
 
 
 def _describe(own: Mapping[bytes, _Record], other: Mapping[bytes, _Record], other_host: str) -> tuple[str, ...]:

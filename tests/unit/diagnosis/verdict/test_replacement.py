@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -10,17 +11,20 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.disagreement import DIFFERS, NOT_COMPARED, find_disagreement
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.replacement import CRASHES, REPAIR_NAME
+from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.facts.agreement import Agreement
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
+from requorum.procedures.replace import ReplaceMembers
 from tests.unit.builders import (
     data,
     emptied,
     healthy,
     inventory,
+    leaderless,
     members,
     name,
     names,
@@ -145,3 +149,63 @@ def test_under_the_alarm_a_member_that_cannot_be_compared_is_replaced() -> None:
     found = find_disagreement(inventory(), [alarmed, second, stopped(2)])
     assert found is not None
     assert found.rejected == {name(2): NOT_COMPARED}
+
+
+def repaired(decided: Inventory, *hosts: HostFacts) -> Diagnosis:
+    """Return the diagnosis of a run that can start and replace members."""
+    run = Run("plan", decided, Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
+    run.survey, repair = survey(*(replace(facts, may_start=True) for facts in hosts)), ReplaceMembers(run)
+    run.adopt_recovery()
+    found = repair.diagnose(diagnose(decided, repair.disregard(run.survey)))
+    return found.refused(repair.obstacles(found))
+
+
+@pytest.mark.parametrize(
+    ("third", "named"), [(crashing(NEWER), ()), (stopped(2, NEWER), names(2))], ids=["crash", "named"]
+)
+def test_a_restart_drops_later_commits_only_if_the_loss_is_accepted(third: HostFacts, named: tuple[str, ...]) -> None:
+    asked = with_decisions(inventory(), Decisions(replace=named))
+    assert codes(repaired(asked, stopped(0), stopped(1), third)) == ["diverged-member-ahead"]
+    covered = repaired(asked, stopped(0), stopped(1, data(1, last=(2, 120))), third)
+    assert (covered.acts, covered.loss[:5]) == (True, "None.")
+
+    accepted = with_decisions(inventory(), Decisions(replace=named, accept_loss=True))
+    found = repaired(accepted, stopped(0), stopped(1), third)
+    assert (found.acts, found.removals) == (True, members(2))
+    assert "index 120, but the members that stay end at index 100" in found.loss
+    marker = replace(recovery_marker(), forces=False, repairs=found.repairs)
+    resumed = repaired(accepted, healthy(0, marker=marker), healthy(1), third)
+    assert resumed.acts
+    assert "only the replaced members have are lost" in resumed.loss
+
+
+def test_a_restart_needs_a_decision_about_unreadable_data_with_later_commits() -> None:
+    hosts = (stopped(0), stopped(1), stopped(2, replace(NEWER, db=None, error="bad")))
+    assert codes(repaired(inventory(), *hosts)) == ["diverged-member-ahead"]
+    found = repaired(inventory(lost=[2]), *hosts)
+    assert found.acts
+    assert "are lost" in found.loss
+
+
+def test_without_a_majority_a_stopped_member_is_replaced_too() -> None:
+    hosts = (*compared((0,), (1,)), stopped(2))
+    assert codes(repaired(inventory(), *hosts)) == ["members-differ"]
+    found = repaired(inventory(survivor=0), *hosts)
+    assert (found.acts, found.removals, found.to_start) == (True, members(1, 2), ())
+
+
+def test_without_a_majority_each_choice_has_a_command() -> None:
+    [problem] = repaired(inventory(), *compared((0,), (1,), (2,), ahead=2)).problems
+    flags = [line.partition(" --survivor ")[2] for line in problem.remedy.splitlines()[-3:]]
+    assert flags == [f"{name(0)} --accept-loss", f"{name(1)} --accept-loss", name(2)]
+
+
+def test_a_running_member_that_gets_new_certificates_explains_the_quorum() -> None:
+    def renewed(facts: HostFacts) -> HostFacts:
+        return replace(facts, certificates=replace(facts.certificates, renewed=("server",)))
+
+    found = repaired(inventory(), healthy(0), renewed(leaderless(1)), emptied(2))
+    assert (found.acts, found.to_start, found.removals) == (True, names(1), members(2))
+    slow = replace(leaderless(2), data=data(2, error="bad"))
+    for others in ((renewed(stopped(1)), emptied(2)), (leaderless(1), emptied(2)), (renewed(leaderless(1)), slow)):
+        assert "quorum-depends-on-slow-member" in codes(repaired(inventory(lost=[2]), healthy(0), *others))
