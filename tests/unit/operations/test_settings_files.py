@@ -312,7 +312,8 @@ def test_the_quota_is_raised_where_it_is_written() -> None:
     survivor = replace(of_size(3 * GIB, leaderless(0)), conf=flagged(f"--quota-backend-bytes {GIB}"))
     [problem] = check_quota(survivor, survivor)
     assert f"Set --quota-backend-bytes to {8 * GIB} in /etc/systemd/system/etcd.service, line 2." in problem.remedy
-    assert problem.remedy.endswith("systemctl daemon-reload")
+    assert "\n  systemctl daemon-reload\n" in problem.remedy
+    assert problem.remedy.endswith("rerun with --quota SIZE.")
 
 
 def test_advice_calls_etcdctl_where_it_is() -> None:

@@ -11,6 +11,7 @@ import pytest
 from requorum.diagnosis.rollback import plan_rollback
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.engine.run import Run
+from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.marker import marker_for
@@ -65,7 +66,9 @@ def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tup
         )
     )
     run.surveyor = OfflineSurveyor(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
-    inspection.examine(run)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("requorum.engine.run.compare_members", lambda remotes, reached: {})
+        inspection.examine(run)
     return run
 
 
@@ -138,7 +141,9 @@ BACK_WITHOUT_FORCE = replace(BACK, marker=marker_for(leaderless(2), replace(R1, 
 
 
 def test_recovery_with_quorum_has_ended_once_the_member_list_differs(tmp_path: Path) -> None:
-    survivor = replace(SURVIVOR, forced_by=None)
+    with_quorum = tuple(ConfChange(400 + n, "remove", member(n).id, "", ()) for n in (1, 2))
+    on_disk = replace(SURVIVOR.data, log=replace(SURVIVOR.data.log, conf_changes=with_quorum))
+    survivor = replace(SURVIVOR, forced_by=None, data=on_disk)
     run = surveyed_run(tmp_path, survivor, unreachable(1), BACK_WITHOUT_FORCE, lost=(1,))
     assert (run.recovery, run.current_diagnosis.survivor) == (run.name, name(0))
     assert remaining_marker(healthy(0, LISTED), BACK_WITHOUT_FORCE) is None

@@ -68,7 +68,7 @@ class World:
             name=run, recovery="r1", step="step", folder=folder, backup_folder=folder / "backup",
             journal=Journal(folder / "journal.jsonl"), remotes={HOST: self.host}, reached={HOST: healthy(0)},
             inventory=SimpleNamespace(backup=SimpleNamespace(fetch=fetch, directory=PurePosixPath(self.root / "host"))),
-            current_diagnosis=SimpleNamespace(verdict=verdict, survivor=HOST), hosts=lambda role: (HOST,),
+            current_diagnosis=SimpleNamespace(verdict=verdict, survivor=HOST, to_start=()), hosts=lambda role: (HOST,),
         )  # fmt: skip
 
     def executor(self, run: Any, model: Model | None = None) -> Executor:

@@ -37,8 +37,13 @@ def test_nothing_is_read_without_a_doubt() -> None:
     assert read_hosts(FIRST, healthy(0), healthy(1), emptied(2)) == []
 
 
-@pytest.mark.parametrize("third", [stopped(2, data(2, samples={1: (1, 1)})), healthy(2, members(2))])
-def test_only_a_short_wal_is_read(third: HostFacts) -> None:
+@pytest.mark.parametrize("segment", [FIRST, LATER])
+def test_separate_histories_are_read_whatever_the_length_of_the_wal(segment: str) -> None:
+    assert read_hosts(segment, healthy(0), healthy(1), healthy(2, members(2))) == [name(0), name(1), name(2)]
+
+
+def test_within_one_history_only_a_short_wal_is_read() -> None:
+    third = stopped(2, data(2, samples={1: (1, 1)}))
     assert read_hosts(FIRST, healthy(0), healthy(1), third)[:2] == [name(0), name(1)]
     assert read_hosts(LATER, healthy(0), healthy(1), third) == []
 
