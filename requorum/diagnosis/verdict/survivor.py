@@ -1,6 +1,6 @@
 """Choose the survivor: the member whose data becomes the new cluster.
 
-Invariant: no reached member can keep more of the Raft log than the survivor, unless the operator accepts
+Invariant: no reached member can keep more of the Raft log's requests than the survivor, unless the operator accepts
 that loss. Members are ranked as in a Raft election, by the term and then the index of their last WAL entry.
 A member on which a forced start would panic, or would keep wrong entries, is never chosen.
 
@@ -191,7 +191,7 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
             best,
         )
         return Choice(refusals, problems=(problem,))
-    is_behind = chosen.extent < newest.extent
+    is_behind = any(chosen.extent < c.extent and not (c.fault and _adds_only_an_election(c, chosen)) for c in ranked)
     if is_behind and not (inventory.etcd.accept_loss and inventory.etcd.survivor):
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
 
@@ -209,6 +209,17 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
         *describe_uncommitted(chosen),
     )
     return Choice(evidence, chosen, loss)
+
+
+def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
+    """Return whether all that `chosen` lacks of another WAL is the empty entry with which a leader begins its term.
+
+    A new leader has every committed entry. So if the WAL of `chosen` is committed to its end, a next entry of a later
+    term is the first of that term.
+    """
+    (term, index), (other_term, other_index) = chosen.last, other.last
+    is_next = other_term > term and other_index == index + 1 and other.committed <= other_index
+    return is_next and chosen.committed_by_cluster == index and other.revision <= chosen.revision
 
 
 def _no_eligible_survivor(newest: Candidate) -> Problem:

@@ -67,6 +67,21 @@ def test_its_wal_counts_for_the_loss() -> None:
     assert "lacks 20 revisions" in accepted.loss
 
 
+@pytest.mark.parametrize(
+    ("last", "committed", "expected"),
+    [
+        ((3, 101), 100, []),
+        ((2, 101), 100, ["survivor-behind"]),
+        ((3, 102), 100, ["survivor-behind"]),
+        ((3, 101), 99, ["survivor-behind"]),
+    ],
+)
+def test_only_the_entry_of_an_election_is_no_loss(last: tuple[int, int], committed: int, expected: list[str]) -> None:
+    kept = data(0, commit=committed, consistent=committed, samples=SAMPLES)
+    longer = data(2, last=last, commit=last[1], consistent=100, samples=SAMPLES)
+    assert codes(diagnose(inventory(), survey(stopped(0, kept), emptied(1), crashing(longer)))) == expected
+
+
 def test_the_only_data_is_forced_unless_it_is_damaged() -> None:
     assert codes(diagnose(inventory(), survey(emptied(0), emptied(1), crashing()))) == ["no-usable-data"]
     contradicted = crashing(crash=Crash("found data inconsistency with peers", is_damaged=False))
