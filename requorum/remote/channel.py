@@ -182,7 +182,7 @@ def _drain(channel: paramiko.Channel, stdout: Sink, stderr: Sink) -> bool:
 def relay(channel: paramiko.Channel, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
     """Start a command and forward its output until that ends. Yield at the start and after each read, for a response.
 
-    Raises SessionRefusedError if it did not start, and SessionLostError if it is silent for `seconds`.
+    Raises SessionRefusedError if it did not start, and SessionLostError if it prints nothing for `seconds`.
     """
     deadline = time.monotonic() + seconds
     poll = select.poll()

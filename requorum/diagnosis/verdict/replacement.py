@@ -1,6 +1,6 @@
 """Find the members that have data, and must be replaced all the same.
 
-Invariant: data that could not be read is given up without a decision only if the other members are known to have every
+Invariant: data that could not be read is replaced without a decision only if the other members are known to have every
 committed write. Data that could be read is still judged by every rule, and its WAL counts when the survivor is chosen.
 """
 
