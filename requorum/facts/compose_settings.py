@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -31,6 +32,7 @@ def read_settings(host: str, project: Project, created: Created | None, files: F
     if "compose" not in files.answers:
         paths = (*project.files, *(project.env_files or [f"{project.directory}/.env"]))
         raise UnreadFileError(*paths, questions=_ask_compose(project) + (_ask_image(created.image) if created else ""))
+    _refuse_portainer(host, project, files)
     try:
         if missing := [path for path in (*project.files, *project.env_files) if path not in files.texts]:
             raise MissingFileError(missing[0], f"The Compose project {project.name}")
@@ -86,6 +88,31 @@ answer compose "$said"; answer home "$HOME"; answer root "$(docker_root)"
 def _ask_image(image: str) -> str:
     inspect = f"ask_docker image inspect -f '{{{{json .}}}}' -- {shlex.quote(image)} 2>/dev/null"
     return f'answer {shlex.quote(f"image {image}")} "$(docker_is_up && {inspect})"\n'
+
+
+def _refuse_portainer(host: str, project: Project, files: Files) -> None:
+    """Raise DiscoveryError if the project's paths are those inside Portainer's container, and the host has no copy."""
+    paths = (*project.files, *project.env_files)
+    if not re.match(r"/data/compose/\d+(/|$)", project.directory):
+        return
+    _require_read(host, files, paths)
+    if project.files and all(path in files.texts for path in paths):
+        return
+    directory = shlex.quote(project.directory)
+    summary = (
+        f"The Compose project {project.name} is a stack of Portainer. Its files are in {project.directory} inside "
+        "Portainer's container, and Requorum needs them on the host."
+    )
+    remedy = (
+        "Copy them to the same path on this host. If Portainer's container runs here and is named portainer, run:\n"
+        f"  mkdir -p {directory} && docker cp portainer:{directory}/. {directory}\n"
+    )
+    if not project.files:
+        remedy += (
+            f"The container names no files, so re-create it from the copy:\n{_recreate(project)} --force-recreate\n"
+        )
+    remedy += "Do not redeploy the stack during a recovery. Afterwards, enter any change to the copy in Portainer."
+    raise DiscoveryError(Problem("config-missing", host, summary, remedy))
 
 
 def _require_compose(host: str, files: Files) -> None:

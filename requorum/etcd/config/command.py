@@ -54,6 +54,8 @@ class Container:
     engine: str = "docker"
     """The program that runs it: `docker` or `podman`."""
     ports: tuple[Port, ...] = ()
+    hosts: tuple[tuple[str, str], ...] = ()
+    """The pairs of name and address in `--add-host`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
 from requorum.etcd.config.env_file import unquoted
-from requorum.etcd.config.model import Port
+from requorum.etcd.config.model import Port, parse_hosts
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.parsing.env_file import Dialect
 
@@ -89,7 +89,15 @@ def command_in_container(command: Command, files: Files) -> Command | None:
     volumes = _volumes(options, _volume_root(command.program, files))
     ports = () if last.get("--network") == "host" else tuple(_ports(options.get("--publish", ())))
     container = Container(
-        plain(rest[0]), last.get("--name", ""), volumes, tuple(env_files), restarts, place, command.program, ports
+        plain(rest[0]),
+        last.get("--name", ""),
+        volumes,
+        tuple(env_files),
+        restarts,
+        place,
+        command.program,
+        ports,
+        hosts=parse_hosts(map(plain, options.get("--add-host", ()))),
     )
     inner = (*options.get("--entrypoint", [])[-1:], *rest[1:])
     if not inner or plain(inner[0]).startswith("-"):

@@ -22,6 +22,7 @@ from requorum.etcd.config.model import (
     MissingFileError,
     Setting,
     defaults_of,
+    parse_hosts,
     require_plain,
     require_valid_urls,
     setting_of,
@@ -70,6 +71,7 @@ class _Container:
     environment: Mapping[str, _Written]
     flags: Mapping[str, _Written]
     volumes: tuple[tuple[str, str], ...]
+    hosts: tuple[tuple[str, str], ...]
 
     @property
     def variables(self) -> dict[str, _Written]:
@@ -129,6 +131,7 @@ class ManifestSource:
             image=found.text_of("image"),
             container=found.text_of("name"),
             volumes=found.volumes,
+            hosts=found.hosts,
             conflicts=shadowed if capabilities(self.version).refuses_flag_with_variable else (),
         )
         config = EtcdConfig(
@@ -217,7 +220,13 @@ def _read(text: str, path: str) -> _Container:
         line = (words[0] if words else node).start_mark.line + 1
         raise ConfigError(f"{path}, line {line}: expected a command that runs etcd directly, with a list of flags.")
     normal = tuple((posixpath.normpath(source), posixpath.normpath(target)) for source, target in volumes)
-    return _Container(node, program, words, environment, flags, normal)
+    return _Container(node, program, words, environment, flags, normal, parse_hosts(_host_aliases(root)))
+
+
+def _host_aliases(pod: yaml.Node) -> Iterator[str]:
+    for alias in items(child(child(pod, "spec"), "hostAliases")):
+        if address := child(alias, "ip"):
+            yield from (f"{name.value}={address.value}" for name in items(child(alias, "hostnames")))
 
 
 def _environment(container: yaml.MappingNode) -> dict[str, _Written]:

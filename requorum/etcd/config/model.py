@@ -7,13 +7,17 @@ from __future__ import annotations
 
 import hashlib
 import posixpath
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_value
+from requorum.parsing.urls import host_of
 from requorum.parsing.words import PLAIN
 
 CLIENT_PORT = 2379
@@ -115,7 +119,7 @@ class Launch:
     ports: tuple[Port, ...] = ()
     """The container's published ports. A container in the host's network has none."""
     hosts: tuple[tuple[str, str], ...] = ()
-    """The names that resolve only in the container, each with its address."""
+    """What the engine adds to the container's /etc/hosts, as pairs of name and address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,10 +279,16 @@ class EtcdConfig:
         return (*advertised, *(url for url in bound if url not in advertised))
 
     def resolve_url(self, url: str) -> str:
-        """Return a URL with the address in place of a name that only this member's container can resolve."""
-        for name, address in self.launch.hosts if self.launch else ():
-            url = url.replace(f"//{name}:", f"//[{address}]:" if ":" in address else f"//{address}:")
-        return url
+        """Return a URL with the address in place of a name that this member's container defines."""
+        address = next((address for name, address in self.hosts if name == host_of(url).removesuffix(".")), "")
+        if not address or not url.startswith("http"):
+            return url
+        return re.sub(r"(?<=//)[^:/]+", f"[{address}]" if ":" in address else address, url, count=1)
+
+    @property
+    def hosts(self) -> tuple[tuple[str, str], ...]:
+        """The names that etcd resolves without asking its host, as pairs of name and address."""
+        return self.launch.hosts if self.launch else ()
 
     @property
     def _published(self) -> tuple[Port, ...]:
@@ -337,6 +347,17 @@ def host_path(path: str, volumes: Sequence[tuple[str, str]]) -> str:
         if f"{path}/".startswith(f"{target.rstrip('/')}/"):
             return posixpath.normpath(f"{source}/{path.removeprefix(target)}")
     return ""
+
+
+def parse_hosts(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    """Return the pairs of name and address in values of `--add-host`. A name whose address is unknown is left out."""
+    found = []
+    for entry in entries:
+        with suppress(ValueError):
+            names, written = re.split("[=:]", entry.lower(), maxsplit=1)
+            address = "127.0.0.1" if written == "host-gateway" else str(ip_address(written.strip("[]")))
+            found += [(name.removesuffix("."), address) for name in re.split("[; ]", names) if PLAIN.fullmatch(name)]
+    return tuple(pair for pair in dict.fromkeys(found) if pair[0])
 
 
 def variable_of(setting: str) -> str:

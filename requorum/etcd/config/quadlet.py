@@ -1,7 +1,7 @@
 """Work out the `podman run` command that Quadlet generates from a `.container` file; see podman-systemd.unit(5).
 
 Each word stays traced to that file, because an edit of the generated unit would be lost at the next reload. Only the
-options that affect etcd's settings, paths and ports are produced.
+options that affect etcd's settings, paths, names and ports are produced.
 """
 
 from __future__ import annotations
@@ -66,6 +66,7 @@ class Quadlet:
         for section, found in (("Container", self._directives), ("Pod", self._load(pod) if pod else ())):
             for key, option in (("Network", "--network"), ("PublishPort", "--publish")):
                 yield from ((option, value) for value in self._values(unit_file.effective(found, key, section)))
+            yield from (("--add-host", one) for one in self._values(unit_file.effective(found, "AddHost", section)))
             for value in self._values(unit_file.effective(found, "Volume", section)):
                 source, colon, rest = plain(value).partition(":")
                 yield "--volume", given(self._source(source) + colon + rest)

@@ -176,6 +176,7 @@ class UnitSource:
             volumes=container.volumes,
             env_files=container.env_files,
             ports=container.ports,
+            hosts=container.hosts,
         )
 
 

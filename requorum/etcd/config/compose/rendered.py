@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import json
 import posixpath
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from requorum.etcd.config.compose.project import Project
-from requorum.etcd.config.model import ConfigError, Port
+from requorum.etcd.config.model import ConfigError, Port, parse_hosts
 
 
 class Mount(NamedTuple):
@@ -58,7 +57,7 @@ def _service(whole: dict[str, Any], project: Project, root: str) -> Rendered:
     service, name = whole["services"][project.service], f"{project.name}-{project.service}"
     mode, hosts = service.get("network_mode", "bridge"), service.get("extra_hosts") or ()
     networks = [(whole.get("networks") or {}).get(one) or {} for one in service.get("networks") or ()]
-    pairs = hosts.items() if isinstance(hosts, dict) else (re.split("[=:]", one, maxsplit=1) for one in hosts)
+    entries = [f"{host}={address}" for host, address in hosts.items()] if isinstance(hosts, dict) else hosts
     can_publish = mode != "host" and any(one.get("driver") not in ("macvlan", "ipvlan") for one in networks or [{}])
     return Rendered(
         image=service.get("image") or name,
@@ -75,7 +74,7 @@ def _service(whole: dict[str, Any], project: Project, root: str) -> Rendered:
             if can_publish and one.get("protocol", "tcp") == "tcp" and str(one.get("published")).isdecimal()
         ),
         is_isolated=mode != "host",
-        hosts=tuple(sorted((host, str(address).strip("[]")) for host, address in pairs)),
+        hosts=tuple(sorted(parse_hosts(entries))),
         entrypoint=None if service.get("entrypoint") is None else tuple(service["entrypoint"]),
         command=None if service.get("command") is None else tuple(service["command"]),
         environment={key: value for key, value in (service.get("environment") or {}).items() if value is not None},
