@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-FIRST, SECOND = RELEASES = ("ca055b3", "beb47358")
+FIRST, SECOND, THIRD = RELEASES = ("ca055b3", "beb47358", "a9134f2f")
 PROJECT = Path(__file__).parents[1]
 
 

@@ -14,6 +14,7 @@ import inspect
 import sys
 import types
 import typing
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from pkgutil import resolve_name
@@ -23,7 +24,7 @@ import testinfra.host
 import testinfra.modules
 
 from requorum import _compat
-from requorum.api import Problem
+from requorum.api import EtcdMember, Problem, action
 
 UNANNOTATED = {
     "AnsibleGroup.surveyed": "requorum.platforms.ansible.facts.AnsibleFile",
@@ -35,6 +36,7 @@ UNANNOTATED = {
     "Run.ansible": "requorum.platforms.ansible.facts.AnsibleFile",
     "Run.inventory": "requorum.inventory.Inventory",
     "Run.undoing": "requorum._compat._Undoing",
+    "Starter.members": list[EtcdMember],
 }
 """The types of the attributes that have no annotation."""
 
@@ -104,18 +106,27 @@ class Checker(ast.NodeVisitor):
         self.checked = 0
         self._path, self._globals, self._locals = path, vars(module), dict[str, Any]()
         tree = ast.parse(path.read_text(encoding="utf-8"))
+        classes = [self._globals[node.name] for node in tree.body if isinstance(node, ast.ClassDef)]
+        self._instances = {own: types.SimpleNamespace(**vars(own)) for own in classes}
         self._used_as_value = {
             child
             for node in ast.walk(tree)
             if isinstance(node, (ast.Assert, ast.If, ast.BoolOp, ast.UnaryOp, ast.Compare, ast.FormattedValue, ast.For))
             for child in ast.iter_child_nodes(node)
         }
-        self.visit(tree)
+        for node in sorted(tree.body, key=lambda node: not isinstance(node, ast.ClassDef)):
+            self.visit(node)
+
+    def visit_ClassDef(self, node: ast.ClassDef) -> None:
+        """Represent the instances of a class in the steps by a namespace, which gets what the methods assign to `self`."""
+        own = self._globals[node.name]
+        self._locals["self"] = self._instances[own]
+        self.generic_visit(node)
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> None:
         outer = self._locals
         self._locals = outer | {
-            one.arg: instance_of(eval(ast.unparse(one.annotation), self._globals))
+            one.arg: instance_of(eval(ast.unparse(one.annotation), self._globals)) if one.annotation else outer[one.arg]
             for one in (*node.args.args, *node.args.kwonlyargs)
         }
         for child in (*node.decorator_list, *node.body):
@@ -154,9 +165,9 @@ class Checker(ast.NodeVisitor):
             self.visit(child)
 
     def visit_withitem(self, node: ast.withitem) -> None:
-        self.visit(node.context_expr)
+        enter = getattr(getattr(self.visit(node.context_expr), "type", None), "__enter__", action.__enter__)
         if node.optional_vars:
-            self._bind(node.optional_vars, Instance(resolve_name("requorum.api.Executor")))
+            self._bind(node.optional_vars, instance_of(annotation_of(enter, "return")))
 
     def visit_ListComp(self, node: Any) -> Instance:
         for generator in node.generators:
@@ -182,8 +193,17 @@ class Checker(ast.NodeVisitor):
         return node.value
 
     def visit_Subscript(self, node: ast.Subscript) -> Instance:
-        self.generic_visit(node)
+        container = self.visit(node.value)
+        if self.visit(node.slice) is str and container is list:
+            return FOREIGN
+        if isinstance(container, Instance) and typing.get_origin(container.type) in (dict, Mapping):
+            return instance_of(typing.get_args(container.type)[1])
         return UNKNOWN
+
+    def visit_AnnAssign(self, node: ast.AnnAssign) -> None:
+        self.generic_visit(node)
+        if node.col_offset:
+            self._bind(node.target, instance_of(eval(ast.unparse(node.annotation), self._globals)))
 
     def visit_Name(self, node: ast.Name) -> Any:
         return {**vars(builtins), **self._globals, **self._locals}.get(node.id, UNKNOWN)
@@ -192,6 +212,15 @@ class Checker(ast.NodeVisitor):
         called = self.visit(node.func)
         arguments = [value for argument in node.args for value in self._arguments(argument)]
         keywords = {keyword.arg: self._arguments(keyword.value)[0] for keyword in node.keywords}
+        keywords.pop(None, None)  # The names in `**mapping` are not known.
+        if isinstance(called, type) and called in self._instances:
+            return self._instances[called]
+        if called is map and isinstance(arguments[0], Method):
+            return Instance(list[annotation_of(arguments[0].function, "return")])
+        if called is sorted:
+            element = element_of(arguments[0]).type
+            self._check_argument(node, keywords.get("key"), Callable[[element], Any])
+            return Instance(list[element])
         if called is replace:
             for name in keywords:
                 self._attribute_of(node, arguments[0].type, name)
@@ -264,7 +293,7 @@ class Checker(ast.NodeVisitor):
         if issubclass(owner, testinfra.host.Host) and name in (*testinfra.modules.modules, "check_output"):
             return FOREIGN
         known = UNANNOTATED.get(f"{owner.__name__}.{name}")
-        fallback = Instance(resolve_name(known)) if known else UNKNOWN
+        fallback = Instance(resolve_name(known) if isinstance(known, str) else known) if known else UNKNOWN
         if inspect.isfunction(member):
             self._reject_problems(node, member, converted=converted)
             if node in self._used_as_value:
@@ -278,7 +307,9 @@ class Checker(ast.NodeVisitor):
                 if self._expects_strings and "Problem" in str(base.__annotations__[name]) and not converted:
                     self._fault(node, "it contains problems, not strings")
                 return instance_of(annotation_of(base, name))
-            if is_ours(base) and (name in vars(base) or name in assigned_attributes(base)):
+            if (is_ours(base) or base.__module__.startswith("testinfra")) and (
+                name in vars(base) or name in assigned_attributes(base)
+            ):
                 return fallback
         if owner is _compat._Undoing:
             return self._attribute_of(node, resolve_name("requorum.diagnosis.rollback.RollbackPlan"), name)
@@ -296,6 +327,9 @@ class Checker(ast.NodeVisitor):
     def _bind(self, target: ast.expr, value: Any) -> None:
         if isinstance(target, ast.Name):
             self._locals[target.id] = UNKNOWN if value is None else value
+            return
+        if isinstance(target, ast.Attribute):
+            setattr(self._locals[ast.unparse(target.value)], target.attr, UNKNOWN if value is None else value)
             return
         if isinstance(value, Instance):
             value = [instance_of(one) for one in typing.get_args(value.type)]

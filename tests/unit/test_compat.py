@@ -25,11 +25,12 @@ from unittest.mock import patch
 import pytest
 
 from requorum import _compat, api
+from requorum.engine.roles import LocalRole
 from requorum.plugin.steps.step import ATTRIBUTE
-from tests.releases import FIRST, PROJECT, RELEASES, SECOND, check_out
+from tests.releases import FIRST, PROJECT, RELEASES, SECOND, THIRD, check_out
 from tests.unit.released_steps import Checker
 
-COLLECTED = {FIRST: 88, SECOND: 118}
+COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 
@@ -117,7 +118,7 @@ def check_roles_and_fixtures(directory: Path) -> None:
     for path in directory.glob("*/test_*.py"):
         for function in vars(load(path)).values():
             if step := getattr(function, ATTRIBUTE, None):
-                api.Role(step.on)
+                assert isinstance(step.on, LocalRole) or api.Role(step.on)
                 assert set(inspect.signature(function).parameters) <= fixtures, step
 
 
