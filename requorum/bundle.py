@@ -19,20 +19,6 @@ def cache_directory() -> Path:
     return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")).absolute() / "requorum"
 
 
-def private_cache(name: str) -> Path | None:
-    """Create a directory for code in the cache, and return it; None if that fails or another user could write to it."""
-    directory = cache_directory() / name
-    try:
-        for path in (directory.parent, directory):
-            path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            status = path.stat()
-            if status.st_uid != os.geteuid() or status.st_mode & 0o022:
-                return None
-    except OSError:
-        return None
-    return directory
-
-
 def shown(path: str) -> str:
     """Return how a message refers to a file of the project. Without a checkout, the user needs its full path."""
     return str(ROOT / path) if IS_INSTALLED else path

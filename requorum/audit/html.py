@@ -5,18 +5,13 @@ The page is one file with no scripts and no network access. The same journal alw
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Iterable
-from contextlib import suppress
 from itertools import groupby
 
-import jinja2
 from jinja2 import Environment, PackageLoader, StrictUndefined
-from jinja2.bccache import Bucket
 from markupsafe import Markup
 
-from requorum import __version__
 from requorum.audit import text, times
 from requorum.audit.conclusion import conclude, rerun_command
 from requorum.audit.model import (
@@ -33,7 +28,6 @@ from requorum.audit.model import (
 from requorum.audit.overview import absence, key_facts
 from requorum.audit.recovery import recovery_of
 from requorum.audit.timeline import timeline_of
-from requorum.bundle import cache_directory
 
 _EVENT_KINDS = {
     CommandReport: "commands",
@@ -43,26 +37,6 @@ _EVENT_KINDS = {
     SectionReport: "section",
     AttachmentReport: "attachment",
 }
-
-
-class TemplateCache(jinja2.FileSystemBytecodeCache):
-    """Saves compiling the templates, which is half the time of a report. A cache that fails is ignored."""
-
-    def __init__(self) -> None:
-        super().__init__(str(cache_directory() / f"templates-{__version__}-{jinja2.__version__}"))
-
-    def load_bytecode(self, bucket: Bucket) -> None:
-        """Load a template if it was compiled from the same source."""
-        try:
-            super().load_bytecode(bucket)
-        except Exception:  # noqa: BLE001 (a damaged pickle can raise anything)
-            bucket.reset()
-
-    def dump_bytecode(self, bucket: Bucket) -> None:
-        """Save a template, if the directory is writable."""
-        with suppress(OSError):
-            os.makedirs(self.directory, mode=0o700, exist_ok=True)
-            super().dump_bytecode(bucket)
 
 
 def render_page(report: Report) -> str:
@@ -86,7 +60,6 @@ def render_page(report: Report) -> str:
 def _environment() -> Environment:
     environment = Environment(
         loader=PackageLoader("requorum.audit"),
-        bytecode_cache=TemplateCache(),
         autoescape=True,
         finalize=_finalize,
         undefined=StrictUndefined,

@@ -14,6 +14,7 @@ from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Subparsers, path_argument
 from requorum.decisions import FLAGS
+from requorum.imports import quick_imports
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
@@ -195,12 +196,8 @@ def _run_pytest(args: argparse.Namespace, plugins: list[object]) -> int:
     for variable in ("PYTEST_ADDOPTS", "PYTEST_PLUGINS"):  # they are meant for the operator's own tests
         os.environ.pop(variable, None)
 
-    from requorum.cli.startup import cache_rewritten_tests, quick_imports
-
     with quick_imports():
         import pytest
-    if bundle.IS_INSTALLED:
-        cache_rewritten_tests()
     try:
         return int(pytest.main(pytest_arguments(args, *args.tests), plugins))
     finally:
