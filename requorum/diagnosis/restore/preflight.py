@@ -8,6 +8,7 @@ from dataclasses import replace
 from requorum.diagnosis.preflight.capacity import check_room_for_snapshot
 from requorum.diagnosis.preflight.hosts import check_joinable
 from requorum.diagnosis.preflight.requirements import check_user_access
+from requorum.diagnosis.restore.rules import describe_losses
 from requorum.diagnosis.restore.versions import restore_tool_version
 from requorum.etcd.bump import Bump, Reason, decide_bump
 from requorum.etcd.snapshot import Snapshot
@@ -86,6 +87,8 @@ def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore
         tools={facts.name: restore_tool_version(facts) for facts in reached if facts.name in restore.hosts},
         behind=max(snapshot.highest_revision, *map(_highest_revision, reached)) - snapshot.revision,
     )
+    if not decided.amount and _keeps_every_write(reached, restore, snapshot):
+        decided = replace(decided, reason=Reason.NOTHING_LOST, explanation="No client can have seen a higher one.")
     if not restore.token:
         return decided
     if restore.bump:
@@ -93,6 +96,17 @@ def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore
     if decided.amount:
         return Bump(0, Reason.DISABLED, "The restore was begun without a bump.", snapshot.is_kubernetes)
     return replace(decided, problems=())
+
+
+def _keeps_every_write(reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> bool:
+    """Return whether a replay has every acknowledged write. Once the old data is moved aside, only the markers tell."""
+    if snapshot.replayed is None or snapshot.replayed.losses:
+        return False
+    if restore.token:
+        if not all(facts.marker.lossless for facts in reached if facts.marker):
+            return False
+        reached = [facts for facts in reached if facts.cluster_id != restore.cluster_id]
+    return not any(describe_losses(facts, snapshot, is_declared_lost=False) for facts in reached)
 
 
 def _highest_revision(facts: HostFacts) -> int:

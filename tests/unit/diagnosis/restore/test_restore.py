@@ -12,7 +12,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.facts import marker as markers
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -364,3 +364,17 @@ def test_the_bump_covers_an_earlier_one_and_is_fixed_once_begun() -> None:
     assert bump_for_restore(inventory(), hosts, replace(ALL, token=""), kubernetes).amount == 2 * MARGIN
     assert bump_for_restore(inventory(), hosts, replace(ALL, bump=5), kubernetes).amount == 5
     assert bump_for_restore(inventory(), hosts, ALL, kubernetes).amount == 0
+
+
+def test_clients_are_restarted_only_if_a_salvage_may_lose_writes() -> None:
+    def needs_restarts(snapshot: Snapshot, host: HostFacts, token: str = "") -> bool:
+        return bool(bump_for_restore(inventory(), [host], replace(ALL, token=token), snapshot).clients_to_restart)
+
+    whole = replace(SNAPSHOT, replayed=Replayed())
+    assert not needs_restarts(whole, emptied(0))
+    assert needs_restarts(SNAPSHOT, emptied(0))
+    assert needs_restarts(replace(SNAPSHOT, replayed=Replayed(losses=("The WAL is cut.",))), emptied(0))
+    assert needs_restarts(whole, at_revision(healthy(0), 40))
+    for lossless in (True, False):
+        resumed = replace(restored(0), marker=replace(marker_of(ALL), lossless=lossless))
+        assert needs_restarts(whole, resumed, ALL.token) != lossless
