@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from requorum.changes.base import Change, quote
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.names import NAMES
 
 
 @dataclass(frozen=True)
@@ -93,12 +94,12 @@ class PromoteMember(MemberChange):
         return f"{self.listed()} | grep -q ', started, .*, false$'"
 
     def act(self) -> str:
-        return f"""id=$({self.listed()} | cut -d, -f1)
+        return f"""{NAMES}id=$({self.listed()} | cut -d, -f1)
 [ -n "$id" ] || {{ echo "no member has the peer URL "{quote(",".join(self.peer_urls))} >&2; return 1; }}
 is_listening() {{
   local at
   for at in {" ".join(quote(f"{url.hostname}/{url.port}") for url in map(urlsplit, (*self.peer_urls, *self.client_urls)))}; do
-    timeout 2 bash -c ': < "/dev/tcp/$0"' "$at" 2>/dev/null && return 0
+    dial 2 "${{at%/*}}" "${{at##*/}}" 2>/dev/null && return 0
   done
   return 1
 }}

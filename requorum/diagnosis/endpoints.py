@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member, MemberList
 from requorum.facts.client_host import AnyFacts
@@ -28,7 +28,7 @@ def host_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
     known: dict[str, str] = {}
     for host in inventory.etcd.hosts:
         facts = survey.get(host.name)
-        names = {host.name, host.address}
+        names = names_of_host(host.name, inventory, survey)
         if isinstance(facts, HostFacts):
             names |= {facts.machine.hostname, *map(host_of, (*facts.conf.client_urls, *facts.conf.peer_urls))}
         known |= {name.lower(): host.name for name in names if name}

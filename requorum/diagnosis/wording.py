@@ -45,7 +45,7 @@ def etcdctl(conf: EtcdConfig, arguments: str) -> str:
     """Return an etcdctl command for a member's own host as an indented line, with its endpoint and certificates."""
     prefix = "peer-" if conf.get("peer-cert-file") else ""
     options = {
-        "endpoints": next(iter(conf.client_urls), ""),
+        "endpoints": next(iter(conf.local_client_urls), ""),
         "cacert": conf.file("trusted-ca-file") or conf.file("cert-file"),
         "cert": conf.file(f"{prefix}cert-file"),
         "key": conf.file(f"{prefix}key-file"),

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
+from requorum.facts.names import NAMES
 
 OWN_ADDRESSES = (
     r"""{ ip -o address | awk '{sub("/.*", "", $4); printf "%s ", $4}' | grep . || hostname -I; } 2>/dev/null"""
@@ -66,8 +67,9 @@ def parse_addresses(words: str) -> tuple[str, ...]:
 def resolve_command(names: Iterable[str]) -> str:
     """Return the command that resolves host names as etcd on that host would. `parse_resolved` reads its output."""
     return (
-        f"#: resolve host names\nfor name in {shlex.join(sorted(names))}; do\n"
-        """  echo "$name" $(timeout 5 getent ahosts "$name" | cut -d' ' -f1) &\ndone\nwait"""
+        f"#: resolve host names{NAMES}for name in {shlex.join(sorted(names))}; do\n"
+        """  addresses_for "$name" && echo "$name $addresses" ||\n"""
+        """    echo "$name" $(timeout 5 getent ahosts "$name" | cut -d' ' -f1) &\ndone\nwait"""
     )
 
 

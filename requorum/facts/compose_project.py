@@ -5,13 +5,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 import yaml
 
 from requorum.etcd.config.compose.project import Project
-from requorum.facts.containers import is_member_command
+from requorum.facts.containers import Signs, is_member_command
 
 _MAIN = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
@@ -30,25 +30,34 @@ def like_peers(peers: Sequence[Project], read: Callable[[str], str | None]) -> P
         if set(files) <= {path for paths in defaults for path in paths}:
             files = tuple(filter(None, (next(filter(read, paths), "") for paths in defaults)))
         if all(read(path) is not None for path in (*files, *peer.env_files)):
-            services = {name for path in files for name in _etcd_services(read(path) or "")}
-            found |= {replace(peer, files=files, service=name) for name in services}
+            found |= {replace(peer, files=files, service=name) for name in member_services(files, read)}
     return found.pop() if len(found) == 1 else None
 
 
-def _etcd_services(text: str) -> list[str]:
-    """Return the services of a Compose file that run etcd. Compose itself reports a file that is invalid."""
+def member_services(files: Sequence[str], read: Callable[[str], str | None]) -> set[str]:
+    """Return the services in a project's files that run a member."""
+    found = [one for path in files for one in _etcd_services(read(path) or "")]
+    return {name for name, signs in found if not any(signs.is_sidecar_of(other) for _, other in found)}
+
+
+def _etcd_services(text: str) -> Iterator[tuple[str, Signs]]:
+    """Yield the services of a Compose file that may run etcd. Compose itself reports a file that is invalid."""
     try:
         document = yaml.load(text, yaml.BaseLoader)  # It builds only strings, and ignores tags such as `!reset`.
     except (yaml.YAMLError, RecursionError):
-        return []
+        return
     services = document.get("services") if isinstance(document, dict) else None
-    return [name for name, one in services.items() if _runs_etcd(name, one)] if isinstance(services, dict) else []
+    for name, service in services.items() if isinstance(services, dict) else ():
+        if signs := _signs(name, service):
+            yield name, signs
 
 
-def _runs_etcd(name: str, service: object) -> bool:
+def _signs(name: str, service: object) -> Signs | None:
     if not isinstance(service, dict):
-        return False
+        return None
     image, parts = service.get("image"), (service.get("entrypoint"), service.get("command"))
     words = [word for part in parts for word in (part if isinstance(part, list) else [part]) if isinstance(word, str)]
     # If the image comes from a variable, an anchor or another file, the service's name stands in for it.
-    return is_member_command(image if isinstance(image, str) and not image.startswith("$") else name, words)
+    if not is_member_command(image if isinstance(image, str) and not image.startswith("$") else name, words):
+        return None
+    return Signs(" ".join(words), str(service.get("environment")))

@@ -31,6 +31,7 @@ LABEL = "com.docker.compose"
 _RUNS_ETCD = re.compile(r"""(^(\S*/)?|(\.sh |\bexec | -e?c | -- |[;&\n] *)(\S*/)?|\s\S*bin/)etcd(\s+[-\\$"]|\s*$)""")
 """Matches etcd as the program, and not as an argument: at the start, or after a wrapper or a shell's separator."""
 _IS_PROXY = re.compile(r"\b(gateway|grpc-proxy)\s+start\b")
+_MEMBER_VARIABLE = re.compile(r"\bETCD_(?:INITIAL|LISTEN|ADVERTISE|CONFIG)_\w+")
 
 ENGINE = rf"""
 docker_is_up() {{
@@ -133,14 +134,54 @@ def is_member_command(image: str, words: Iterable[str]) -> bool:
     return not _IS_PROXY.search(line) and (bool(_RUNS_ETCD.search(line)) or (is_assumed and "etcdctl" not in line))
 
 
+@dataclass(frozen=True, slots=True)
+class Signs:
+    """What shows whether a container, for which `is_member_command` holds, really starts a member."""
+
+    command: str = field(repr=False)
+    environment: str = field(repr=False)
+    """Any text that contains the names of its variables."""
+    has_process: bool = False
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether etcd runs in it, or its command is etcd or the image's own."""
+        is_default = self.command[:1] in ("", "-") or "/scripts/etcd/run.sh" in self.command
+        return self.has_process or is_default or bool(_RUNS_ETCD.search(self.command))
+
+    def is_sidecar_of(self, other: Signs) -> bool:
+        """Return whether this is another script, such as a backup, next to the container that has the member."""
+        if self.is_certain or re.sub(r"\d", "", self.command) == re.sub(r"\d", "", other.command):
+            return False
+        own, others = (set(_MEMBER_VARIABLE.findall(one.environment)) for one in (self, other))
+        return own <= others if other.is_certain else bool(others and not own)  # the two may share an env_file
+
+
+def signs_of(container: Container, groups: Iterable[str]) -> Signs:
+    """Return the signs of a member in a container. `groups` are the cgroups of the host's etcd processes."""
+    created = container.created
+    command = " ".join((*created.entrypoint, *created.command))
+    return Signs(command, " ".join(created.environment), container.id in " ".join(groups))
+
+
 def members(containers: Iterable[Container], groups: Iterable[str] = ()) -> list[Container]:
     """Return the containers that run an etcd member, or would. `groups` are the cgroups of the host's etcd processes."""
     running = " ".join(groups)
-    return [
-        one
+    found = [
+        (one, signs_of(one, [running]))
         for one in containers
         if one.id in running or is_member_command(one.created.image, (*one.created.entrypoint, *one.created.command))
     ]
+    return [
+        one
+        for one, signs in found
+        if not any(signs.is_sidecar_of(theirs) for other, theirs in found if _may_assist(one, other))
+    ]
+
+
+def _may_assist(one: Container, other: Container) -> bool:
+    """Return whether a container may be the other's sidecar. A stopped one of another project may be a member."""
+    return one.status == "running" or bool(one.project and other.project and one.project.name == other.project.name)
 
 
 def parse(value: str) -> Container | None:

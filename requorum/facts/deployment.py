@@ -10,8 +10,10 @@ import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 from requorum.etcd.config import env_file
+from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.manifest import ManifestSource
 from requorum.etcd.config.model import (
     URL_SETTINGS,
@@ -175,20 +177,32 @@ def _compose(host: str, readings: Sequence[_Reading], found: Discovered, named: 
         summary = f"etcd is both a Compose service ({members[0].name}) and a unit: {'; '.join(map(str, units))}."
         remedy = f"Choose the one that belongs to this cluster; Compose's unit is {DOCKER}. {_SET_UNIT.format('NAME')}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
+    if service := _removed_member(members[0], project, found):
+        own = replace(found, peer_projects=(replace(project, service=service),))
+        return _compose_without_container(host, own, named)
     conf = compose_settings.read_settings(host, project, members[0].created, found.files)
     others = [one.unit.name for one in rivals if one.conf and one.conf.data_dir != conf.data_dir]
     return Deployment(DOCKER, conf.source, conf, tuple(others))
 
 
+def _removed_member(container: containers.Container, project: Project, found: Discovered) -> str:
+    """Return the member's service if it has no container, and the one that is left is its sidecar; otherwise empty."""
+    if found.processes or containers.signs_of(container, ()).is_certain:
+        return ""
+    services = compose_project.member_services(project.files, partial(_read_file, found))
+    existing = {one.project.service for one in found.containers if one.project and one.project.name == project.name}
+    return services.pop() if len(services) == 1 and not services & existing else ""
+
+
+def _read_file(found: Discovered, path: str) -> str | None:
+    if path not in found.files:
+        raise UnreadFileError(path)
+    return found.files.texts.get(path)
+
+
 def _compose_without_container(host: str, found: Discovered, named: str) -> Deployment | None:
     """Return the deployment that the host has at its peers' paths, unless that would overlook data in a volume."""
-
-    def read(path: str) -> str | None:
-        if path not in found.files:
-            raise UnreadFileError(path)
-        return found.files.texts.get(path)
-
-    project = compose_project.like_peers(found.peer_projects, read) if found.has_docker else None
+    project = compose_project.like_peers(found.peer_projects, partial(_read_file, found)) if found.has_docker else None
     if project is None:
         if named:
             raise _without_unit(host, found)

@@ -6,19 +6,21 @@ import shlex
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
+from requorum.facts.names import NAMES
+
 SECONDS = 2
 """The connection timeout. The hosts of a cluster are close to each other."""
 
 
 def command(urls: Iterable[str]) -> str:
     """Return the command that connects to all URLs in parallel and sends no data. `parse` reads its output."""
-    lines = []
+    lines = [NAMES]
     for url in urls:
         parts = urlsplit(url)
         if not parts.scheme.startswith("http"):  # a Unix socket cannot be reached from another host
             continue
-        at = shlex.quote(f"</dev/tcp/{parts.hostname}/{parts.port}")
-        lines.append(f"{{ timeout {SECONDS} bash -c {at} 2>/dev/null && echo {shlex.quote(url)}; }} &")
+        at = shlex.join((str(parts.hostname), str(parts.port)))
+        lines.append(f"{{ dial {SECONDS} {at} 2>/dev/null && echo {shlex.quote(url)}; }} &")
     return "\n".join([*lines, "wait"])
 
 

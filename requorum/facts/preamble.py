@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from requorum.etcd.config.model import EtcdConfig, Launch
 from requorum.facts.containers import project_of
-from requorum.facts.runtime import KUBELET, TOOLS
+from requorum.facts.runtime import IMAGE_UNITS, TOOLS
 
 TLS_FILES = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
 """The settings that name a certificate, key or CA bundle."""
@@ -39,7 +39,7 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
     """
     found = {"etcd_unit": unit, "etcd_neighbours": " ".join(neighbours)}
     found |= _programs(conf.launch if conf else None, bin_dir)
-    if unit == KUBELET and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl to the image's
+    if (found["etcd_image"] or unit in IMAGE_UNITS) and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl
         found["etcdctl_path"] = f"{TOOLS}/etcdctl"
     if conf is not None:
         force = conf.settings.get("force-new-cluster")
@@ -49,6 +49,7 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             "etcd_data_dir": conf.data_dir,
             "etcd_wal_dir": conf.wal_dir,
             "etcd_client_urls": ",".join(conf.local_client_urls),
+            "etcd_hosts": " ".join(map("=".join, conf.hosts)),
             "etcd_forced_in": force.path if conf.launch and force and force.value in TRUE else "",
             "etcd_auto_tls": "yes" if conf.get("auto-tls") in TRUE and not conf.get("cert-file") else "",
             **{variable_of(setting): conf.file(setting) for setting in TLS_FILES},

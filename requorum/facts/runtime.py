@@ -39,6 +39,8 @@ SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 """The default PATH of a service; see systemd.exec(5)."""
 
 KUBELET = KUBEADM.node_units[0]
+IMAGE_UNITS = (KUBELET, CONTAINER, *NODE_UNITS)
+"""The units that run etcd from an image even if its settings name none."""
 
 
 def _use_profile(profile: PodProfile) -> str:
@@ -104,11 +106,12 @@ def is_workload(process: str) -> str:
 
 TOOL = f"""{FIRST_ARGUMENT}
 beside_etcd() {{  # prints the path of program $1 in the root of a running etcd; with $2, only in a container
-  local comm name asked folder
+  local comm name asked folder other
   for comm in /proc/[0-9]*/comm; do
     {{ read -r name < "$comm"; }} 2>/dev/null && [ "$name" = etcd ] || continue
     [ -z "$2" ] || ! [ "${{comm%comm}}root" -ef / ] || continue
     ! {is_workload("${comm%/comm}")} || continue
+    for other in ${{2:+$etcd_neighbours}}; do ! grep -qsF "/$other" "${{comm%comm}}cgroup" || continue 2; done
     asked_for "$comm"
     case ${{2:+$asked}} in {PROXIES}) continue;; esac  # a proxy may use another image
     for folder in {BIN_DIRECTORIES}; do
@@ -117,12 +120,16 @@ beside_etcd() {{  # prints the path of program $1 in the root of a running etcd;
   done
   return 1
 }}
-tool() {{  # prints the path of etcd, etcdctl or etcdutl: the host's, else the extracted one, else that of a running etcd
+tool() {{  # prints the path of etcd, etcdctl or etcdutl: that of the member's image, else the host's
   local discovered=$1_path
   [ ! -x "${{!discovered}}" ] || {{ echo "${{!discovered}}"; return; }}
-  if [ "$etcd_unit" = {KUBELET} ]; then  # what the host's distribution packages may be years older than the image
+  # What the host's distribution packages may be years older than the image.
+  if [[ -n $etcd_image || " {" ".join(IMAGE_UNITS)} " == *" $etcd_unit "* ]]; then
     [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
-    beside_etcd "$1" apart && return
+    if discovered=$(beside_etcd "$1" apart); then  # it may need libraries that only the image has
+      ! type -P "$1" > /dev/null || "$discovered" --help &> /dev/null || discovered=$(type -P "$1")
+      echo "$discovered"; return
+    fi
     # Some images have no etcdutl. Before 3.6 their etcdctl does the same work, and has the member's version.
     if [ "$1" = etcdutl ] && type -P etcdutl > /dev/null &&
       {{ discovered={TOOLS}/etcdctl; [ -x $discovered ] || discovered=$(beside_etcd etcdctl apart); }}; then
@@ -140,7 +147,7 @@ tool() {{  # prints the path of etcd, etcdctl or etcdutl: the host's, else the e
 """
 """Shell: `tool NAME` prints the path of etcd or etcdctl.
 
-It does not ask the container engine, whose exit codes are unreliable. Any etcdctl will do, but use `etcd_binary` to find
+It does not ask the container engine, whose exit codes are unreliable. Use `etcd_binary` to find
 the etcd that the member runs.
 """
 

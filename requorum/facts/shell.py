@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from requorum.facts.names import NAMES
 from requorum.facts.runtime import TOOL
 
 PROBE = "requorum/probe"
@@ -9,17 +10,18 @@ PROBE = "requorum/probe"
 
 CTL = (
     TOOL
+    + NAMES
     + r"""
 is_signed() { [[ $(openssl verify -partial_chain -CAfile "$etcd_trusted_ca_file" -untrusted "$1" "$1" 2>&1) == "$1: OK" ]]; }
 own_access() {  # sets url, ca, cert and key for connecting to this host's own member
-  local value at port
+  local value at port dialed
   value=$etcd_client_urls; url=${value%%,*}
   # etcdctl fails if any of several URLs is down, so use only the first that is reachable.
   [[ $value != *,* ]] || for value in ${value//,/ }; do
     at=${value#*://}; at=${at%%/*}; port=${at##*:}; at=${at%:*}; at=${at#[}; at=${at%]}
     # The address must also be local: behind a load balancer, another host's member might respond.
-    if timeout 1 bash -c ': < "/dev/tcp/$0/$1" && read -r at _ < <(getent ahosts "$0") &&
-      [[ $(ip route get "$at") == local* ]]' "$at" "$port" 2>/dev/null; then url=$value; break; fi
+    if { dial 1 "$at" "$port" && read -r at _ < <(timeout 1 getent ahosts "$dialed") &&
+      [[ $(ip route get "$at") == local* ]]; } 2>/dev/null; then url=$value; break; fi
   done
   # Without a CA for clients, trust the member's own certificate.
   ca=${etcd_trusted_ca_file:-$etcd_cert_file} cert=$etcd_peer_cert_file key=$etcd_peer_key_file
@@ -39,12 +41,12 @@ ctl() {  # etcdctl against this host's own member, with etcd.auth or else the me
   [[ -z $etcd_auto_tls || $url != https:* ]] || words+=(--insecure-transport=false --insecure-skip-tls-verify)
   type -P "$etcdctl" > /dev/null || etcdctl=$(tool etcdctl) || {
     echo "etcdctl was found neither on the host nor in the image of a running etcd." >&2; return 127; }
-  [ -n "$etcd_login" ] || { ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@"; return; }
+  [ -n "$etcd_login" ] || { ETCDCTL_API=3 with_names "$etcdctl" "${words[@]}" "$@"; return; }
   # A login needs quorum, and a learner refuses it. Most releases answer these two requests without one.
   case "$1 $2" in "endpoint status" | "member list")
-    output=$(ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@" 2>/dev/null) && { printf '%s\n' "$output"; return; };;
+    output=$(ETCDCTL_API=3 with_names "$etcdctl" "${words[@]}" "$@" 2>/dev/null) && { printf '%s\n' "$output"; return; };;
   esac
-  ETCDCTL_API=3 ETCDCTL_USER=$etcd_login "$etcdctl" --dial-timeout=5s "${words[@]}" "$@"
+  ETCDCTL_API=3 ETCDCTL_USER=$etcd_login with_names "$etcdctl" --dial-timeout=5s "${words[@]}" "$@"
 }
 """
 )

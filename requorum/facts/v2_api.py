@@ -27,11 +27,11 @@ ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the cred
   [ -n "$ca" ] && words+=(--ca-file="$ca")
   [ -n "$cert" ] && words+=(--cert-file="$cert" --key-file="$key")
   etcdctl=$(tool etcdctl) || { echo "no etcdctl was found" >&2; return 127; }
-  ETCDCTL_API=2 ETCDCTL_USERNAME=$etcd_login "$etcdctl" "${words[@]}" "$@"
+  ETCDCTL_API=2 ETCDCTL_USERNAME=$etcd_login with_names "$etcdctl" "${words[@]}" "$@"
 }
 ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
   etcd_login=$etcd_login timeout "$1" \
-    bash -c "$(declare -f own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
+    bash -c "$(declare -f addresses_for dial with_names own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
 }
 """
 """Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""

@@ -13,7 +13,7 @@ from requorum.facts.marker import urls_of
 from requorum.init.draft import DraftHost
 from requorum.init.errors import MemberListError
 from requorum.inventory import Backup
-from requorum.parsing.urls import host_of
+from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.remote import Remote, RemoteError
 
 _TRY_ANOTHER = "Run the command with another member's host."
@@ -119,6 +119,13 @@ def find_members(facts: HostFacts) -> Membership:
             "etcd is kubeadm's static pod. API servers on these hosts are found automatically. List any other "
             "control-plane node, as with external etcd, under `masters`."
         )
+    # SSH cannot use a name that only etcd's container defines.
+    defined = {name: address for name, address in reversed(conf.hosts) if address not in THIS_MACHINE}
+
+    def resolve(hosts: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(defined.get(host, host) for host in hosts)
+
+    peers = [replace(p, peer_hosts=resolve(p.peer_hosts), client_hosts=resolve(p.client_hosts)) for p in peers]
     return Membership(tuple(sorted(peers, key=lambda p: (not p.name, p.name, p.peer_hosts))), source, tuple(notes))
 
 

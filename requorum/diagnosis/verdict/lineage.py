@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from requorum.diagnosis.preflight.start_failures import advertised_url_problem
 from requorum.diagnosis.restore.records import find_superseded, is_outdated
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.api import Member, MemberList
@@ -55,7 +55,7 @@ def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey) -> 
             reprovisioned = own_id(facts) is None and peers & {host.address, host.name}
             if reprovisioned or set(facts.conf.peer_urls) & set(member.peer_urls):
                 return host.name
-        elif by_name == host.name or peers & {host.address, host.name}:
+        elif by_name == host.name or peers & names_of_host(host.name, inventory, survey):
             return host.name
     # An emptied host that has moved, or whose settings a recovery has moved, no longer advertises the member's URL.
     emptied = (f for f in reached_hosts(survey) if own_id(f) is None and f.conf.name == member.name)

@@ -86,9 +86,16 @@ def expected_host(member: Member | DbMember, inventory: Inventory) -> str:
     )
 
 
+def names_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
+    """Return a host's name and address in the inventory, and the names that etcd's containers give to that address."""
+    own = inventory.host(name).address
+    defined = (pair for facts in reached_hosts(survey) for pair in facts.conf.hosts)
+    return {name, own, *(alias for alias, address in defined if address == own and own not in THIS_MACHINE)}
+
+
 def addresses_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
     """Return a host's names and addresses, from the inventory and from the member lists on the hosts' disks."""
-    found = {name, inventory.host(name).address}
+    found = names_of_host(name, inventory, survey)
     for facts in reached_hosts(survey):
         for member in facts.data.members if facts.data else ():
             if match_host_name(member.name, inventory.host_names) == name or addresses_of_member(member) & found:

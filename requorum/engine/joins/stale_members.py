@@ -92,7 +92,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
         return []
     probes: list[Callable[[], Sequence[object]]] = [
         *(partial(_probe_ssh, host, run.surveyor) for host in unreachable),
-        *_port_probes(foreign_urls(reached), [run.remotes[facts.name] for facts in reached]),
+        *_port_probes(foreign_urls(reached), reached, run),
     ]
     signs = [str(sign) for sign in _run_concurrently(probes)]
     if not signs:
@@ -154,7 +154,7 @@ def check_unreachable_stopped(cluster: Cluster) -> list[Problem]:
     """
     run, survivor = cluster.run, cluster.survivor
     hosts_by_url = likely_urls(survivor.surveyed, run.inventory, run.survey)
-    open_ports = _run_concurrently(_port_probes(list(hosts_by_url), [run.remotes[survivor.name]]))
+    open_ports = _run_concurrently(_port_probes(list(hosts_by_url), [survivor.surveyed], run))
     first_by_url = {port.url: port for port in reversed(open_ports)}
     listening = [
         f"{name or 'Former address of a removed member'}: {first_by_url[url]}"
@@ -254,15 +254,16 @@ def _is_reprovisioned(name: str, surveyor: Surveyor) -> bool:
     return False
 
 
-def _port_probes(urls: list[str], remotes: list[Remote]) -> list[Callable[[], list[_OpenPort]]]:
+def _port_probes(urls: list[str], hosts: Sequence[HostFacts], run: Run) -> list[Callable[[], list[_OpenPort]]]:
+    targets = sorted({(url, facts.conf.resolve_url(url)) for url in urls for facts in hosts})
     return [
-        *(partial(_probe_from_control_node, url) for url in urls),
-        *(partial(_probe_from_host, remote, urls) for remote in remotes),
+        *(partial(_probe_from_control_node, url, resolved) for url, resolved in targets),
+        *(partial(_probe_from_host, run.remotes[facts.name], urls) for facts in hosts),
     ]
 
 
-def _probe_from_control_node(url: str) -> list[_OpenPort]:
-    parts = urlsplit(url)
+def _probe_from_control_node(url: str, resolved: str) -> list[_OpenPort]:
+    parts = urlsplit(resolved)
     try:
         socket.create_connection((parts.hostname or "", parts.port or 0), timeout=PROBE_SECONDS).close()
     except OSError:

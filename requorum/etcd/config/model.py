@@ -261,8 +261,8 @@ class EtcdConfig:
     def local_client_urls(self) -> tuple[str, ...]:
         """The URLs to try, in this order, to reach the member from its own host.
 
-        A container may advertise a port or a name that is valid only in its own network. The advertised name still comes
-        first, because the server's certificate may have no other.
+        A container may advertise a port or a name that is valid only in its own network. With TLS, the advertised name
+        still comes first, because the server's certificate may have no other.
         """
         listening = _ports(self.effective("listen-client-urls"), CLIENT_PORT)
         ports = [port for port in self._published if port.target in listening]
@@ -272,7 +272,8 @@ class EtcdConfig:
             number = parts.port if url.startswith("http") and is_url(url) else None
             found = [one for one in ports if one.published == number] or [one for one in ports if one.target == number]
             advertised.append(f"{url.rpartition(':')[0]}:{found[0].published}" if found else url)
-            bound.append(self.resolve_url(advertised[-1]))
+            if parts.scheme == "http":
+                advertised[-1] = self.resolve_url(advertised[-1])
             for port in found:
                 address = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(port.address, port.address)
                 bound.append(f"{parts.scheme}://{f'[{address}]' if ':' in address else address}:{port.published}")

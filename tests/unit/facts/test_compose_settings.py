@@ -103,7 +103,7 @@ def test_member_is_reached_through_its_published_port(address: str, reached: str
 
 def test_name_from_extra_hosts_is_resolved() -> None:
     conf = read(reported(extra_hosts=["kv=192.0.2.1"]))
-    assert conf.local_client_urls == ("http://kv:2379", "http://192.0.2.1:2379")
+    assert conf.local_client_urls == ("http://192.0.2.1:2379",)
 
 
 def test_compose_must_confirm_an_edit() -> None:

@@ -8,10 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.etcd.config.compose.project import Project
-from requorum.facts import containers, discovery
+from requorum.etcd.config.compose.project import Created, Project
+from requorum.facts import compose_settings, containers, deployment, discovery
 from requorum.facts.compose_project import like_peers
+from requorum.facts.config_files import Files
 from requorum.facts.containers import FORCE, FORCE_LABEL, LABEL
+from requorum.facts.discovery_errors import DiscoveryError
+from tests.unit.facts.test_compose_settings import reported
 
 PROJECT = Project("db", "etcd1", "/srv/db", ("/srv/db/compose.yaml",))
 ONE_ETCD = "services:\n  etcd2: {image: 'coreos/etcd:v3.5'}\n  app: {image: patroni, ports: !reset []}\n"
@@ -94,3 +97,50 @@ def test_a_host_without_a_container_has_its_own_files_and_service() -> None:
 )
 def test_no_project_is_guessed(peers: list[Project], text: str) -> None:
     assert like_peers(peers, {"/srv/db/compose.yaml": text}.get) is None
+
+
+def service(name: str, command: str, status: str = "exited", project: str = "db", **env: str) -> containers.Container:
+    labels = {f"{LABEL}.project": project, f"{LABEL}.service": name, f"{LABEL}.project.working_dir": "/srv/db"}
+    created = Created("etcd:3", command=tuple(command.split()), environment=env)
+    return containers.Container(f"id-{name}", name, status, "always", created, labels)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        (service("a", "etcd"), service("b", "sh /backup.sh"), "a"),
+        (service("a", "etcd"), service("b", "sh /backup.sh", "running", "other"), "a"),
+        (service("a", "/start.sh", "running"), service("b", "/backup.sh", "running"), "a"),
+        (service("a", "/start.sh", ETCD_INITIAL_CLUSTER="a"), service("b", "/backup.sh"), "a"),
+        (service("a", "/entrypoint.sh /opt/bitnami/scripts/etcd/run.sh"), service("b", "/entrypoint.sh cron"), "a"),
+        (service("a", "etcd", "running"), service("b", "etcd --name b"), "ab"),
+        (service("a", "/start.sh 1", "running"), service("b", "/start.sh 2"), "ab"),
+        (service("a", "etcd"), service("b", "/start.sh", ETCD_INITIAL_CLUSTER="b"), "ab"),
+        (service("a", "etcd", "running"), service("b", "/start.sh", project="other"), "ab"),
+    ],
+)
+def test_a_sidecar_is_no_member(first: containers.Container, second: containers.Container, expected: str) -> None:
+    groups = ["/docker/id-a"] if first.is_running else []
+    assert "".join(one.name for one in containers.members([first, second], groups)) == expected
+
+
+def test_a_sidecar_in_the_files_is_no_member() -> None:
+    files = {"/srv/db/compose.yaml": ONE_ETCD + "  backup: {image: etcd, command: sh /backup.sh}\n"}
+    assert like_peers([PROJECT], files.get) == replace(PROJECT, service="etcd2")
+
+
+def test_a_sidecar_does_not_replace_a_removed_container() -> None:
+    sidecar, files = service("backup", "/backup.sh", "running"), reported()
+    text = files.texts["/kv/compose.yaml"] + "  backup: {image: etcd, command: /backup.sh}\n"
+    sidecar = replace(sidecar, labels={**sidecar.labels, f"{LABEL}.project.config_files": "kv.yaml"})
+    files = replace(files, texts={"/srv/db/kv.yaml": text}, missing=("/srv/db/.env",))
+    found = deployment.interpret("a", discovery.Discovered(files=files, has_docker=True, containers=(sidecar,)))
+    assert containers.project_of(found.conf) == Project("db", "etcd", "/srv/db", ("/srv/db/kv.yaml",))
+
+
+@pytest.mark.parametrize("paths", [("/data/compose/12/docker-compose.yml",), ()])
+def test_portainer_is_named(paths: tuple[str, ...]) -> None:
+    project = Project("db", "etcd", "/data/compose/12", paths)
+    with pytest.raises(DiscoveryError) as raised:
+        compose_settings.read_settings("a", project, None, Files(missing=paths, answers={"compose": ""}))
+    assert "docker cp portainer:/data/compose/12/. /data/compose/12" in raised.value.problem.remedy
