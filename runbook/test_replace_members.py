@@ -86,8 +86,8 @@ def test_back_up_replaced_data(host: Host, cluster: Cluster) -> None:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL, if the member has one"):
         require(check_copy_complete(cluster, host.etcd))
-        if host.facts.has_data:
-            record_backup(cluster.backup.data(host.facts), None, "the replaced member's files")
+        for copy in operations.backup.data_copies(host.facts, cluster.backup):
+            record_backup(copy.place, None, "the replaced member's files")
 
 
 @step(31.5, "Disarm any CORRUPT alarm", on=alarmed_survivor, when=QUORUM, stage="3 remove members")

@@ -16,6 +16,7 @@ from requorum.api import (
     check_backup_space,
     check_copy_complete,
     copy_data,
+    operations,
     postcondition,
     precondition,
     read_revision,
@@ -37,7 +38,7 @@ def holders(roles: Roles) -> set[str]:
         return set()
     hosts = [roles.reached[name] for name in found.members if name in found.others]
     serving = [facts.name for facts in hosts if facts.api.is_healthy]
-    return {facts.name for facts in hosts if facts.has_data} - set(serving[1:])
+    return {facts.name for facts in hosts if facts.has_data or facts.db_only_revision} - set(serving[1:])
 
 
 @role
@@ -76,4 +77,5 @@ def test_back_up_present_files(host: Host, cluster: Cluster) -> None:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))
-        record_backup(cluster.backup.data(host.facts), None, "the files as they were found")
+        for copy in operations.backup.data_copies(host.facts, cluster.backup):
+            record_backup(copy.place, None, "the files as they were found")

@@ -143,7 +143,7 @@ def find_fault(archive: Path, sums: str | None = None) -> str:
 
 def _find_fault(source: IO[bytes], *, is_compressed: bool, sums: str | None = None) -> str:
     actual: dict[str, str] = {}
-    listed: dict[str, str] = {}
+    listed: dict[str, str] | None = None
     stream = cast("IO[bytes]", gzip.GzipFile(fileobj=source, mode="rb")) if is_compressed else source
     try:
         with tarfile.open(fileobj=stream, mode="r:") as tar:
@@ -161,10 +161,12 @@ def _find_fault(source: IO[bytes], *, is_compressed: bool, sums: str | None = No
             pass
     except (tarfile.TarError, OSError, EOFError, ValueError, zlib.error) as error:
         return f"is truncated or damaged: {error}"
+    if listed is None:  # An empty list is valid: it belongs to a directory without files.
+        return f"does not match the host's checksums: it has no {SUMS}"
     if sums is not None and listed != dict(map(_parse_sum, sums.splitlines())):
         return "is the archive of another copy"
     wrong = sorted(name for name in actual.keys() | listed.keys() if actual.get(name) != listed.get(name))
-    return f"does not match the host's checksums: {', '.join(wrong[:5])}" if wrong or not listed else ""
+    return f"does not match the host's checksums: {', '.join(wrong[:5])}" if wrong else ""
 
 
 def _parse_sum(line: str) -> tuple[str, str]:

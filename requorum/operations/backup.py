@@ -179,13 +179,14 @@ def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfi
 
 
 def data_copies(facts: HostFacts, paths: BackupPaths) -> list[Copy]:
-    """Return the copies that `back_up_data` makes: of the data directory, and of a WAL outside it."""
+    """Return the copies that `back_up_data` makes: of the data directory, and of a WAL outside it. Either may be gone."""
     if not facts.has_data:
-        return []
+        return [Copy("data", paths.data(facts), facts.machine.data_used)] if facts.db_only_revision else []
     database = database_bytes(facts)
     wal = max(0, facts.machine.data_used - database - 2 * SEGMENT)  # etcd preallocates this segment and the next
     if facts.conf.own_wal_dir:
-        return [Copy("data", paths.data(facts), database), Copy("wal", paths.wal(facts), wal)]
+        data = [Copy("data", paths.data(facts), database)] if facts.machine.data_exists else []
+        return [*data, Copy("wal", paths.wal(facts), wal)]
     return [Copy("data", paths.data(facts), database + wal)]
 
 

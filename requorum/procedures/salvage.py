@@ -176,7 +176,7 @@ class SalvageProcedure(RestoreProcedure):
         yield "Result", f"{describe_contents(snapshot)}."
         if snapshot.key_count == 0:
             yield "Warning", "The result contains no keys."
-        if any(facts.has_data for facts in self.run.reached.values()):
+        if any(facts.has_data or facts.db_only_revision for facts in self.run.reached.values()):
             yield "Backup", f"The present data will first be saved in {self.run.inventory.backup.directory}."
 
     def results(self) -> Iterator[Item]:

@@ -127,7 +127,7 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     A joining member receives the survivor's whole database file, including its free pages.
     """
     uses = [Use("data", database_bytes(survivor), f"the data of {survivor.name}"), _NEW_WAL]
-    if joiner.has_data and joiner.marker is None:  # an earlier run may have taken this space already
+    if (joiner.has_data or joiner.db_only_revision) and joiner.marker is None:  # otherwise the copy may exist already
         uses.append(Use("backup", joiner.machine.data_used, "the backup of its own data"))
     problems = [_nested_mount(joiner, path) for path in reversed(joiner.machine.mounted_within)]  # innermost first
     return problems + check_space(joiner, [*uses, *_moved_wal(joiner)])

@@ -41,7 +41,7 @@ def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
     facts, paths = etcd.surveyed, cluster.backup
     wal_copy = paths.wal(facts) if facts.conf.own_wal_dir else paths.data(facts)
     required = [(wal_copy, has_wal, "WAL")] if facts.machine.data_has_wal else []
-    if cluster.surveyed_revision(etcd):
+    if cluster.surveyed_revision(etcd) or facts.db_only_revision:
         required.append((paths.data(facts), has_database, "database"))
     remote = cluster.run.remotes[etcd.name]
     return [
