@@ -71,6 +71,19 @@ def test_only_member_is_salvaged(labs: Labs, kind: str) -> None:
         done = run(lab, "--accept-loss")
     assert_succeeded(done, "This run will salvage")
     assert_restored(lab, original)
+    lab.run(lab.hosts[0], "grep -E 'snap/db|[.]wal' /backup/etcd-data-*/SHA256SUMS")
+
+
+@pytest.mark.full
+def test_another_base_is_used_if_etcd_fails_on_the_first(labs: Labs) -> None:
+    """A fake restore tool rejects the first database. The WAL has no entry after it, and can replace it."""
+    lab = labs(members=1)
+    original = fill(lab)
+    fake = '#!/bin/sh\n[ "$2" != restore ] || ! mkdir /root/rejected || exit 1\nexec /usr/bin/etcdctl.real "$@"'
+    damage(lab, f"cp /usr/bin/etcdctl /usr/bin/etcdctl.real && echo '{fake}' > /usr/bin/etcdctl")
+    done = run(lab, "--to-revision", "latest")
+    assert_succeeded(done, "etcd failed on", "the WAL begins with the first entry")
+    assert_restored(lab, original)
 
 
 @pytest.mark.full

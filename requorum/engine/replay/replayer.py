@@ -1,7 +1,8 @@
 """Turn a request for a revision into the snapshot of a restore.
 
 Invariant: a snapshot is first only predicted, which is enough to refuse or to plan. A recovery continues only with a file
-that etcd has produced, or with the base itself if there is nothing to replay.
+that etcd has produced, or with the base itself if there is nothing to replay. If etcd fails on a base that Requorum
+chose, the next one is tried.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from __future__ import annotations
 from contextlib import ExitStack
 from dataclasses import replace
 
+from requorum import invocation
 from requorum.diagnosis.bump import uses_kubernetes
+from requorum.diagnosis.wording import command, lines
 from requorum.engine.replay.sandbox import replay
 from requorum.engine.replay.sources import Replay, Sources
 from requorum.engine.run import Run
@@ -55,7 +58,7 @@ class Replayer:
         return self._result
 
     def carry_out(self) -> bool:
-        """Let etcd replay what was chosen, and return whether `choose` has a new answer.
+        """Let etcd load the chosen base and replay any entries, and return whether `choose` has a new answer.
 
         The hosts are locked first, because all runs use the same sandbox directory. Raises LockedError and RemoteError.
         """
@@ -65,19 +68,23 @@ class Replayer:
         sources, chosen, asked = pending
         self._run.lock_all_hosts()
         try:
-            self._result = replace(
-                self._replay(chosen),
-                label=predicted.label,
-                notes=("etcd has replayed the WAL to this revision in a sandbox.", *predicted.notes),
-                replayed=predicted.replayed,
-                highest_revision=predicted.highest_revision,
-                is_kubernetes=predicted.is_kubernetes,
-            )
+            result = self._replay(chosen)
         except SnapshotError as error:
-            self._result = error
-            if error.problem.code in _OF_ONE_BASE and (other := _with_other_base(sources, chosen, asked)):
-                self._result = self._adopt(sources, other, asked)
-                self.carry_out()
+            if error.problem.code in _OF_ONE_BASE:
+                self._try_other_base(sources, chosen, asked, error)
+            elif _needs_etcd(chosen):  # Otherwise the restore's own trial, which needs less room, decides.
+                self._result = error
+            return True
+        if not _needs_etcd(chosen):
+            return False
+        self._result = replace(
+            result,
+            label=predicted.label,
+            notes=("etcd has replayed the WAL to this revision in a sandbox.", *predicted.notes),
+            replayed=predicted.replayed,
+            highest_revision=predicted.highest_revision,
+            is_kubernetes=predicted.is_kubernetes,
+        )
         return True
 
     def fetch(self, restore: Restore) -> Snapshot | None:
@@ -104,9 +111,28 @@ class Replayer:
             self.close()
         return self._later
 
+    def _try_other_base(self, sources: Sources, failed: Replay, asked: Replayed, error: SnapshotError) -> None:
+        """Take another way to the same revision. The fault may be the host's, so an earlier revision is only offered."""
+        self._result = error
+        if failed.base is None or asked.restore:
+            return
+        sources.exclude(failed.base, f"etcd failed on {failed.base.label} in a sandbox.")
+        try:
+            other = sources.choose(asked.target)
+        except SnapshotError as refusal:
+            offer = refusal.problem.remedy
+        else:
+            if other.revision == failed.revision:
+                self._result = self._adopt(sources, other, asked)
+                self.carry_out()
+                return
+            earlier = invocation.command("recovery", to_revision=str(other.revision))
+            offer = lines(f"Without {failed.base.label}, revision {other.revision} can be reached:", command(earlier))
+        self._result = SnapshotError(replace(error.problem, remedy=lines(error.problem.remedy, offer)))
+
     def _adopt(self, sources: Sources, chosen: Replay, asked: Replayed) -> Snapshot:
         predicted = self._predict(chosen, asked, sources.highest_revision)
-        self._pending = (sources, chosen, asked) if _needs_etcd(chosen) else None
+        self._pending = (sources, chosen, asked) if _needs_etcd(chosen) or not asked.restore else None
         return predicted
 
     def _reset(self, state: object) -> None:
@@ -178,18 +204,6 @@ class Replayer:
                     self._cleanup.push(on_error.pop_all())
                     return result
         raise errors[0]
-
-
-def _with_other_base(sources: Sources, failed: Replay, asked: Replayed) -> Replay | None:
-    """Return another way to the same revision. The fault may be the host's, so it is no reason to settle for less."""
-    if failed.base is None or asked.restore:
-        return None
-    sources.exclude(failed.base, f"etcd failed to replay the WAL onto {failed.base.label}.")
-    try:
-        other = sources.choose(asked.target)
-    except SnapshotError:
-        return None
-    return other if other.revision == failed.revision else None
 
 
 def _needs_etcd(chosen: Replay) -> bool:
