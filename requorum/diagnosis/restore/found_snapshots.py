@@ -14,6 +14,7 @@ from requorum.audit.text import size
 from requorum.audit.times import age
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines
+from requorum.problems import Problem
 
 _CODES = ("no-usable-data", "no-eligible-survivor")
 _SHOWN, _SHOWN_OTHERS = 8, 3
@@ -55,7 +56,12 @@ def with_snapshots(
 ) -> Diagnosis:
     """Return the diagnosis with the snapshots, and the command that restores one, in the remedy. It must `needs_snapshot`."""
     old = next(problem for problem in diagnosis.problems if problem.code in _CODES)
-    new = replace(old, remedy=lines(old.remedy, failure, describe_found(found, searched)))
+    return with_advice(diagnosis, old, lines(failure, describe_found(found, searched)))
+
+
+def with_advice(diagnosis: Diagnosis, old: Problem, advice: str) -> Diagnosis:
+    """Return the diagnosis with more advice after the remedy of one of its problems."""
+    new = replace(old, remedy=lines(old.remedy, advice))
     return replace(
         diagnosis,
         problems=tuple(new if problem is old else problem for problem in diagnosis.problems),
@@ -133,11 +139,12 @@ def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str]) -> s
 
 
 def _rows(found: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | None) -> list[str]:
-    rows = [_row(one) for index, one in enumerate(found) if index < limit or one is best]
+    rows = [describe_snapshot(one) for index, one in enumerate(found) if index < limit or one is best]
     return [*rows, f"  and {len(found) - len(rows)} more" if len(found) > len(rows) else ""]
 
 
-def _row(one: FoundSnapshot) -> str:
+def describe_snapshot(one: FoundSnapshot) -> str:
+    """Return an indented line with the source, the revision, the age and the size."""
     details = [] if one.revision is None else [f"revision {one.revision}"]
     details += [f"{'taken' if one.cluster_id else 'file modified'} {age(max(0, one.age))} ago", size(one.size)]
     details += [] if one.has_checksum else ["a copy without a checksum"]

@@ -111,18 +111,18 @@ def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) 
     return [one for search in searches for one in search.result()]
 
 
-def search_host(remote: Remote, directory: str) -> list[FoundSnapshot]:
+def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
     """Return the snapshots below a directory on a host; none if the host does not respond."""
     try:
-        files = snapshot_files.parse(remote.run(harmless(snapshot_files.command(directory, _DEPTH)), seconds=20).stdout)
+        files = snapshot_files.parse(remote.run(harmless(snapshot_files.command(directory, depth)), seconds=20).stdout)
     except (RemoteError, ValueError):  # the refusal matters more than this list
         return []
     return _read_all(files, remote, time.monotonic() + READ_SECONDS)
 
 
-def search_control_node(directory: Path, cluster: str) -> list[FoundSnapshot]:
+def search_control_node(directory: Path, cluster: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
     """Return the cluster's backups in a local directory, and the other snapshots below it."""
-    files = _identify(_walk(directory, _DEPTH, time.monotonic() + READ_SECONDS))
+    files = _identify(_walk(directory, depth, time.monotonic() + READ_SECONDS))
     found = _read_all(files, None, time.monotonic() + READ_SECONDS)
     with suppress(OSError):
         found += _in_backups(directory, cluster)

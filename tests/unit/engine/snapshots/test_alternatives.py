@@ -1,0 +1,41 @@
+"""Which snapshot is offered in place of a damaged one."""
+
+from __future__ import annotations
+
+import hashlib
+from pathlib import Path, PurePosixPath
+
+import pytest
+
+from requorum.engine.snapshots.alternatives import offer_alternative
+from requorum.etcd.storage.backend import read_image
+from tests.unit.engine.backups.test_store import inventory, write
+from tests.unit.engine.replay.fake_hosts import FakeRemote
+from tests.unit.engine.snapshots.test_search import LATER, REVISION
+from tests.unit.engine.snapshots.test_source import GOOD
+
+IDS = {member.id for member in read_image(GOOD).members}
+
+
+def offer(root: Path, given: str, ids: set[int] = IDS, to_revision: str = "") -> str:
+    cluster = inventory(directory=PurePosixPath(root / "host"), to=root / "to")
+    remotes = {"etcd-0": FakeRemote("etcd-0", lambda _: None)}
+    return offer_alternative(given, cluster, remotes, root / "runs", ids, to_revision)
+
+
+@pytest.mark.parametrize("host", ["", "etcd-0:"])
+def test_a_newer_file_with_a_wrong_checksum_is_passed_over(tmp_path: Path, host: str) -> None:
+    given = f"{host}{write(tmp_path / 'nightly/3.db', GOOD[:9000], 1)}"
+    write(tmp_path / "nightly/2.db", LATER, 2)
+    assert offer(tmp_path, given).startswith("No intact snapshot")
+    intact = write(tmp_path / "nightly/1.db", GOOD, 3)
+    assert offer(tmp_path, given).endswith(f"--restore {host}{intact}")
+
+
+def test_the_highest_revision_up_to_the_requested_one_is_offered(tmp_path: Path) -> None:
+    given, older = str(write(tmp_path / "nightly/3.db", b"", 1)), write(tmp_path / "nightly/1.db", GOOD, 2)
+    newer = write(tmp_path / "to/2.db", LATER[:-32] + hashlib.sha256(LATER[:-32]).digest(), 3)
+    assert offer(tmp_path, given).endswith(f"--restore {newer}")
+    advice = offer(tmp_path, given, {1}, str(REVISION))
+    assert advice.endswith(f"--restore {older} --to-revision {REVISION}")
+    assert "Check that it is from this cluster" in advice
