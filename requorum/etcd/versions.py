@@ -69,6 +69,8 @@ class Capabilities:
     """The NOSPACE alarm also refuses a transaction whose only puts are in nested transactions."""
     rereads_certificates: bool
     """etcd reads its certificate for every connection, even one to an IP address."""
+    loads_any_snap_file: bool
+    """etcd starts from the newest readable `*.snap` file. Later versions first search the whole WAL for its record."""
     ignores_snap_files: bool
     """etcd starts from the newest snapshot that the WAL records, whether or not its `*.snap` file exists."""
 
@@ -104,6 +106,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "checks_replayed_reads": (_Range((3, 7)),),
     "counts_nested_puts": (_Range((3, 5, 33), (3, 6)), _Range((3, 6, 14), (3, 7)), _Range((3, 7, 1))),
     "rereads_certificates": (_Range((3, 2, 19), (3, 3)), _Range((3, 3, 4))),
+    "loads_any_snap_file": (_Range((2,), (3, 3, 21)), _Range((3, 4), (3, 4, 8))),
     "ignores_snap_files": (_Range((3, 7)),),
 }
 """For each field of `Capabilities`, the versions for which it is true."""

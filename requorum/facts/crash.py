@@ -20,6 +20,9 @@ FATAL = (
     r'"level":"(fatal|panic)"| C \| |^[^ ]+ ([^ ]+ [^ ]+: )?(panic|fatal error): '
     "|failed to verify flags|error verifying flags|flag provided but not defined|invalid (boolean )?value .* for "
     "|has been permanently removed|Failed at step |docker: Error"
+    # Up to 3.4, etcd writes to the journal without a level.
+    "|^[^ ]+ ([^ ]+ [^ ]+: )?((open|read) wal error|wal(pb)?: (crc mismatch|file not found|max entry size)"
+    "|database file .* (missing|does not match))"
 )
 """Matches a log line, with its time, in which etcd or its launcher says why it exits."""
 _STARTED = "ready to serve client requests|is starting a new election"

@@ -40,7 +40,7 @@ def marker_for(
         return replace(template, found=facts.baseline)
     unit, conf = facts.unit, facts.conf
     written = facts.has_data and not foreign and not (facts.data and facts.data.unwritten)
-    if template.restore and facts.data and facts.data.error:  # an abort could not start etcd on damaged data
+    if template.restore and facts.data and facts.data.is_damaged:  # an abort could not start etcd on damaged data
         written = False
     is_replaced = any(work.name == REPAIR_NAME and facts.name in work.hosts for work in template.repairs)
     if is_replaced and facts.data and (facts.data.error or facts.data.crash):

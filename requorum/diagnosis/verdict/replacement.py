@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from requorum.diagnosis.verdict.lineage import first_difference, own_id
 from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.wording import as_sentence
-from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 
@@ -55,7 +55,7 @@ def find_replacements(
         if facts.name in begun:
             yield Replacement(facts.name, member, recorded[member], is_confirmed=True)
         elif facts in current and (reason := _reason(facts, inventory, current, sound)):
-            said = f"Its last error was: {data.crash.message}" if data and data.crash else ""
+            said = _describe_crash(data.crash) if data and data.crash else ""
             yield Replacement(facts.name, member, reason, as_sentence(data.error) if data and data.error else said)
 
 
@@ -63,6 +63,12 @@ def recorded_reasons(reached: Sequence[HostFacts]) -> dict[str, str]:
     """Return the reason for each replacement that has begun, by member ID in hex."""
     repairs = (work for facts in reached if facts.marker for work in facts.marker.repairs)
     return {member: reason for work in repairs if work.name == REPAIR_NAME for member, reason in work.details}
+
+
+def _describe_crash(crash: Crash) -> str:
+    return (
+        f"It cannot start, because {crash.message}." if crash.is_predicted else f"Its last error was: {crash.message}"
+    )
 
 
 def _hex_id(facts: HostFacts) -> str:

@@ -447,7 +447,8 @@ def _count_renewed_voters(quorum: Quorum) -> int:
 
 def _may_be_voting(facts: HostFacts) -> bool:
     data = facts.data
-    return not is_stopped(facts) and not (data and (data.empty or data.unwritten or data.crash))
+    is_crashing = data and data.crash and facts.api.status is None  # one that responds fails only at its next start
+    return not is_stopped(facts) and not (data and (data.empty or data.unwritten or is_crashing))
 
 
 def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:

@@ -342,7 +342,7 @@ def _may_belong(base: Base, log: ClusterLog) -> bool:
 def _has_crashed(base: Base) -> bool:
     """Return whether etcd crashes on a member's files although they look intact. Any other base is then preferred."""
     data = base.owner.data if base.owner else None
-    return data is not None and data.is_damaged and not data.error
+    return data is not None and data.is_damaged and not data.error and not (data.crash and data.crash.is_predicted)
 
 
 def _nothing_to_replay(damage: Sequence[str]) -> SnapshotError:

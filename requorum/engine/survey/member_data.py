@@ -6,6 +6,8 @@ import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import cached_property
+from io import BytesIO
 from pathlib import Path
 
 from requorum.engine.snapshots.file import FileImage
@@ -13,13 +15,14 @@ from requorum.engine.snapshots.store import SnapshotStore
 from requorum.engine.survey import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
+from requorum.etcd.storage.data_dir import Crash, DataDir, inspect_data, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction, predict
 from requorum.etcd.storage.key_digests import KeyDigests, read_digests
-from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_leases
+from requorum.etcd.storage.startup import Startup, is_self_contained
 from requorum.etcd.storage.wal.log import Entries, Log
+from requorum.etcd.versions import capabilities
 from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory, transfer
@@ -47,10 +50,17 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError, version: 
         with wal_cache.segments(remote, wal, newest, written) as (segments, scan):
             data = inspect_data(segments, db, scan)
             is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
-        if data.log is not None and data.db is not None and not data.has_bootstrap_entries:
-            data = replace(data, raft=_raft_membership(remote, snap, data.last_committed))
-        if is_exhausted or data.log is None or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
-            return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data, version))
+        files = _MemberFiles(remote, wal, snap, version)
+        if data.log is None:
+            return data
+        if data.db is not None and not data.has_bootstrap_entries:
+            data = replace(data, raft=raft_snapshot.newest(files.listing, data.last_committed))
+        if is_exhausted or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
+            startup = None if data.error else files.predict_startup(data.log, data.consistent_index or 0)
+            if startup and (obstacle := startup.find_obstacle()):
+                return _with_obstacle(data, startup, obstacle) if files.is_still_at(startup.applied) else data
+            if is_exhausted or not (startup and startup.falls_back_to_unread):
+                return data
         newest *= 2
 
 
@@ -70,36 +80,65 @@ def read_settled(read: Callable[[], DataDir], *, is_in_use: bool = True) -> Data
         return unreadable(str(error), unread=True)
 
 
-def _raft_membership(remote: Remote, snap: str, settled: int) -> ConfState | None:
-    """Return the membership in the newest Raft snapshot; None if there is no snapshot. Raises RemoteError."""
-    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
-    return raft_snapshot.newest(result.stdout, settled)
+@dataclass(frozen=True)
+class _MemberFiles:
+    """The files next to a member's database and WAL. They are read on demand, which may raise RemoteError."""
+
+    remote: Remote
+    wal: str
+    snap: str
+    version: str
+
+    @cached_property
+    def listing(self) -> str:
+        """The output of `raft_snapshot.command`. An incomplete one would make intact data look damaged."""
+        result = self.remote.run(raft_snapshot.command(self.snap, self.wal), seconds=60, clients_data=True)
+        if result.exit != 0:
+            expected, advice = f"a list of {self.snap} and {self.wal}", "Check their disks (dmesg). Then rerun."
+            raise RemoteError(self.remote.name, expected=expected, found=result.stderr.strip(), advice=advice)
+        return result.stdout
+
+    def predict_startup(self, log: Log, applied: int) -> Startup | None:
+        """Return how etcd would start; None if it starts whatever these files are."""
+        etcd = capabilities(self.version)
+        if is_self_contained(log, applied, etcd):
+            return None
+        return Startup(log, applied, etcd, self.listing.splitlines(), self._is_readable)
+
+    def is_still_at(self, applied: int) -> bool:
+        """Return whether the database has not advanced. Otherwise a running etcd has changed the files during the read."""
+        try:
+            return (read_database(self.remote, self.snap, read_db()).consistent_index or 0) == applied
+        except DataError:
+            return False
+
+    def _is_readable(self, name: str) -> bool:
+        if (content := raft_snapshot.whole_file(self.listing, name)) is not None:
+            return raft_snapshot.has_valid_checksum(BytesIO(content))
+        try:
+            if name.endswith(".db"):
+                read_database(self.remote, self.snap, read_db(), name)
+                return True
+        except DataError:
+            return False
+        path = f"{self.snap}/{name}"
+        try:
+            with temp_directory() as directory, fetch_database(self.remote, path, directory).open("rb") as file:
+                return raft_snapshot.has_valid_checksum(file)
+        except DataError as error:  # the transfer has failed, which says nothing about the file
+            raise RemoteError(self.remote.name, expected=path, found=str(error), advice="Rerun.") from None
 
 
-def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir, version: str) -> str:
-    """Return why etcd cannot start on a database that is behind the WAL's newest snapshot; empty if it can.
-
-    This happens if an older copy of the database was restored. It also happens if etcd before 3.3.21 or 3.4.8 died after
-    recording a received snapshot in the WAL and before writing the snapshot's file. Raises RemoteError.
-    """
-    log, applied = data.log, data.consistent_index
-    if log is None or applied is None or log.snapshot_index <= applied:
-        return ""
-    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
-    received = log.snapshot_index + 1 == (log.first_index or log.last_index + 1)
-    missing = raft_snapshot.missing(result.stdout, log.snapshot_term, log.snapshot_index, version, received=received)
-    if result.exit or not missing:
-        return ""
-    try:  # A running etcd may have created or installed this snapshot since its database was read.
-        applied = read_database(remote, snap, read_db()).consistent_index or 0
-    except DataError:
-        return ""
-    if applied >= log.snapshot_index:
-        return ""
-    return (
-        f"its database (member/snap/db) ends at entry {applied}, but its WAL continues from snapshot {log.snapshot_index}; "
-        f"etcd cannot start, because {missing} in {snap} is missing or unreadable"
+def _with_obstacle(data: DataDir, startup: Startup, obstacle: str) -> DataDir:
+    """Mark data on which etcd cannot start. It can still be compared with other data, unless its database is too old."""
+    newest = max(startup.log.snapshot_index, startup.snapshot_index)
+    if startup.applied >= newest:
+        return replace(data, crash=Crash(obstacle, is_predicted=True))
+    error = (
+        f"its database (member/snap/db) ends at entry {startup.applied}, before Raft snapshot {newest}; "
+        f"etcd cannot start, because {obstacle}"
     )
+    return replace(data, error=error)
 
 
 def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> ExpectedState:
@@ -159,7 +198,8 @@ def _unapplied(
     if log is None or data.consistent_index is None:
         raise DataError(data.error or "expected a WAL and a database, found none")
     snap = facts.conf.snap_dir
-    _require_snapshot_applied(remote, snap, log, data.consistent_index, commit, facts.machine.etcd_version)
+    files = _MemberFiles(remote, facts.conf.wal_dir, snap, facts.machine.etcd_version)
+    _require_snapshot_applied(files, log, data.consistent_index, commit)
     received = log.snapshot_index if log.snapshot_index > data.consistent_index else 0
     path = f"{snap}/{received:016x}.snap.db" if received else f"{snap}/db"
     if received and remote.run(f"[ -f {shlex.quote(path)} ]", seconds=60).exit:
@@ -188,13 +228,13 @@ def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -
             return predict(FileImage(file), found.entries, commit, facts.machine.etcd_version)
 
 
-def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int, version: str) -> None:
+def _require_snapshot_applied(files: _MemberFiles, log: Log, applied: int, commit: int) -> None:
     """Raise DataError if `commit` would confirm a snapshot beyond the database's last applied entry: etcd would panic."""
     index, term = max((one for one in log.unconfirmed if one[0] <= commit), default=(0, 0))
     if index <= applied:
         return
-    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
-    if raft_snapshot.missing(result.stdout, term, index, version, received=False):
+    startup = files.predict_startup(replace(log, commit=commit, snapshot_index=index, snapshot_term=term), applied)
+    if startup and startup.find_obstacle():
         raise DataError(
             f"its database (member/snap/db) ends at entry {applied}, but its uncommitted WAL entries include snapshot {index}. "
             "etcd could not start if they were committed. If the database was replaced by an older one, restore the original."

@@ -358,7 +358,7 @@ class Surveyor:
             lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
             data = self.data(facts)
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
-            data = replace(data, crash=crashed.result())
+            data = replace(data, crash=data.crash or crashed.result())
         if (at := lost.result()) is not None:
             self.leaders_lost[facts.name, data.last] = at
         return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))

@@ -24,11 +24,13 @@ MAX_COUNTED = 1000
 
 @dataclass(frozen=True, slots=True)
 class Crash:
-    """The fatal error with which etcd last exited, if its data was the cause."""
+    """The fatal error with which etcd last exited or would exit, if its data is the cause."""
 
     message: str
     is_damaged: bool = True
     """The files are damaged. Otherwise etcd exits only when its peers contradict them, and it could run alone."""
+    is_predicted: bool = False
+    """The files show that a start would fail. Otherwise the message is from the service log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +76,7 @@ class DataDir:
     is_bare_control_plane: bool = False
     """The WAL accounts for all of the data, and contains only what an empty Kubernetes control plane writes by itself."""
     crash: Crash | None = None
-    """Set if the service log shows that etcd crashes on this data, even if it could be read."""
+    """Set if etcd crashes on this data, even if it could be read."""
 
     @property
     def is_damaged(self) -> bool:

@@ -1,8 +1,7 @@
-"""Read Raft's own membership from a Raft snapshot (`member/snap/TERM-INDEX.snap`).
+"""Verify a Raft snapshot (`member/snap/TERM-INDEX.snap`), and read Raft's own membership from it.
 
 Format, in 3.2 to 3.7: a snappb.Snapshot (crc, data) wraps a raftpb.Snapshot (data, metadata), and the metadata has the
-ConfState. The data in between is the whole v2 store, so only the two ends of the file are read. The checksum is not
-verified. Instead, the file's name, its lengths and the index in it must agree.
+ConfState. The data in between is the whole v2 store, so the membership is read from the two ends of the file.
 """
 
 from __future__ import annotations
@@ -12,13 +11,16 @@ import re
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
+from io import SEEK_END, BytesIO
+from typing import IO
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
-from requorum.etcd.versions import capabilities
+from requorum.etcd.storage.wal.segment import crc32c
 
-_NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.snap")
-_HEAD, _TAIL = 64, 2048
+NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.snap")
+_HEAD, _TAIL = 64, 32 << 10
+"""Without v2 keys, a snapshot has only a few kilobytes, so the last bytes are the whole file."""
 _NEWEST = 5
 """The number of snapshots to read. etcd keeps as many by default (`--max-snapshots`)."""
 
@@ -37,17 +39,17 @@ class ConfState:
         return self.voters | self.learners
 
 
-def command(snap_dir: str) -> str:
+def command(snap_dir: str, wal_dir: str) -> str:
     """Return the command that prints one line for each of the newest snapshots: name, size, first bytes and last bytes.
 
-    It then lists the databases that were received with snapshots from a leader, one per line.
+    It then lists the names of the files in both directories that are not empty, one per line.
     """
     return f"""cd {shlex.quote(snap_dir)} || exit 1
 for snap in $(ls | grep '^[0-9a-f]*-[0-9a-f]*[.]snap$' | sort | tail -n {_NEWEST}); do
   size=$(stat -c %s "$snap") || continue
   echo "$snap $size $(head -c {_HEAD} "$snap" | base64 -w0) $(tail -c {_TAIL} "$snap" | base64 -w0)"
 done
-ls | grep '^[0-9a-f]*[.]snap[.]db$' || :"""
+find -L . {shlex.quote(wal_dir)} -maxdepth 1 -ignore_readdir_race -type f -size +0 -printf '%f\\n'"""
 
 
 def newest(output: str, settled: int) -> ConfState | None:
@@ -55,19 +57,29 @@ def newest(output: str, settled: int) -> ConfState | None:
     return max(_readable(output.splitlines(), settled), key=lambda found: found.index, default=None)
 
 
-def missing(output: str, term: int, index: int, version: str, *, received: bool) -> str:
-    """Return the name of a file that etcd needs to start and that the output of `command` lacks; empty if none.
+def file_name(term: int, index: int) -> str:
+    """Return the name of a snapshot's file."""
+    return f"{term:016x}-{index:016x}.snap"
 
-    `term` and `index` identify the newest snapshot in the WAL, which is ahead of the database. etcd starts
-    from that snapshot and replaces the database with `INDEX.snap.db` (`recoverSnapshotBackend`). If the snapshot file
-    is missing, it starts from an older one and replays the WAL. That does not work if the snapshot was `received` from
-    a leader, because the WAL lacks the entries below it. From `version` 3.7 on, etcd does not read that file.
-    """
-    reads_file = not capabilities(version).ignores_snap_files
-    if reads_file and all(found.index != index for found in _readable(output.splitlines(), index)):
-        return f"{term:016x}-{index:016x}.snap" if received else ""
-    database = f"{index:016x}.snap.db"
-    return "" if database in output.splitlines() else database
+
+def whole_file(output: str, name: str) -> bytes | None:
+    """Return the content of a snapshot, if the output of `command` has all of it."""
+    found = re.search(rf"^{re.escape(name)} (\d+) \S* (\S*)$", output, re.MULTILINE)
+    return base64.b64decode(found[2]) if found and int(found[1]) <= _TAIL else None
+
+
+def has_valid_checksum(file: IO[bytes]) -> bool:
+    """Return whether a snapshot is complete and matches its checksum."""
+    head = file.read(_HEAD)
+    try:
+        expected, at = _read_envelope(head, file.seek(0, SEEK_END))
+    except (DataError, IndexError):
+        return False
+    file.seek(at)
+    crc = 0
+    while block := file.read(1 << 20):
+        crc = crc32c(block, crc)
+    return crc == expected != 0
 
 
 def _readable(lines: Iterable[str], settled: int) -> list[ConfState]:
@@ -85,9 +97,11 @@ def _readable(lines: Iterable[str], settled: int) -> list[ConfState]:
 
 def read(name: str, size: int, head: bytes, tail: bytes) -> ConfState:
     """Return the membership, given a snapshot's name, size, first bytes and last bytes. Raises DataError."""
-    match = _NAME.fullmatch(name)
+    match = NAME.fullmatch(name)
     if not match:
         raise DataError(f"expected a snapshot like {0:016x}-{0:016x}.snap, found {name!r}")
+    if len(tail) == size and not has_valid_checksum(BytesIO(tail)):
+        raise DataError(f"{name} does not match its checksum")
     at = _metadata_offset(head, size) - (size - len(tail))
     if at < 0:
         raise DataError(f"{name}: expected its metadata in the last {len(tail)} bytes")
@@ -101,16 +115,22 @@ def read(name: str, size: int, head: bytes, tail: bytes) -> ConfState:
     return ConfState(term_and_index[1], voters, learners)
 
 
-def _metadata_offset(head: bytes, size: int) -> int:
-    """Return the offset of raftpb's metadata. Raises DataError."""
-    crc, at = varint(head, 0)
-    if crc != 0x08:
+def _read_envelope(head: bytes, size: int) -> tuple[int, int]:
+    """Return the stored checksum, and the offset of the bytes that it covers. Raises DataError."""
+    tag, at = varint(head, 0)
+    if tag != 0x08:
         raise DataError("expected a checksum first")
-    _, at = varint(head, at)
+    crc, at = varint(head, at)
     outer, at = varint(head, at)
     length, at = varint(head, at)
     if outer != 0x12 or at + length != size:
         raise DataError(f"expected a snapshot of {size} bytes, found {at + length}")
+    return crc, at
+
+
+def _metadata_offset(head: bytes, size: int) -> int:
+    """Return the offset of raftpb's metadata. Raises DataError."""
+    _, at = _read_envelope(head, size)
     if head[at] != 0x0A:
         return at
     length, at = varint(head, at + 1)

@@ -28,7 +28,7 @@ def ids(version: str) -> set[int]:
 def printed(folder: Path) -> str:
     """Return the command's output for the snapshots in folder/member/snap."""
     return subprocess.run(
-        ["bash", "-c", command(f"{folder}/member/snap")], capture_output=True, text=True, check=True
+        ["bash", "-c", command(f"{folder}/member/snap", str(folder))], capture_output=True, text=True, check=True
     ).stdout
 
 

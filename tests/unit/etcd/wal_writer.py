@@ -62,7 +62,7 @@ def snap_file(index: int, term: int, conf: bytes = bytes([0x08, 7])) -> tuple[st
     """Return the name and content of a Raft snapshot without a v2 store. `conf` is its ConfState."""
     metadata = bytes([0x0A, len(conf)]) + conf + field(2, index) + field(3, term)
     inner = bytes([0x12, len(metadata)]) + metadata
-    return f"{term:016x}-{index:016x}.snap", bytes([0x08, 1, 0x12, len(inner)]) + inner
+    return f"{term:016x}-{index:016x}.snap", field(1, crc32c(inner)) + bytes([0x12, len(inner)]) + inner
 
 
 def read_entries(

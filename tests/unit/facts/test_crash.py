@@ -25,6 +25,12 @@ def test_damage_is_told_from_data_that_peers_contradict(prefix: str) -> None:
     assert parse(log(BEHIND, prefix=prefix)) == Crash(BEHIND, is_damaged=False)
 
 
+def test_an_old_etcd_logs_a_fatal_error_without_its_level() -> None:
+    assert parse(log("open wal error: wal: file not found"))
+    assert parse(log("walpb: crc mismatch"))
+    assert parse(log("open wal error: wal: permission denied")) is None
+
+
 def test_the_record_before_the_panic_gives_the_cause() -> None:
     panic = "panic: failed to recover v3 backend from snapshot"
     assert parse(log(OPEN % "failed to find database snapshot file", panic))

@@ -75,6 +75,10 @@ class Log:
     """The last term in which the member voted before it had any entry or snapshot; 0 if the segments show no such vote."""
     is_restored: bool = False
     """The segments have a snapshot of term 1, which only `snapshot restore` writes. The first leader's term is 2."""
+    snapshots: frozenset[tuple[int, int]] = frozenset()
+    """The index and term of every snapshot record in the given segments."""
+    read_from: int = 0
+    """The index in the name of the oldest given segment."""
 
     @property
     def tail(self) -> int:
@@ -142,7 +146,8 @@ class LogReader:
         self._state: StateFields = (0, 0, 0)
         self._metadata = Message()
         self._crc: int | None = None
-        self._is_empty, self._empty_vote_term, self._is_restored = False, 0, False
+        self._is_empty, self._empty_vote_term = False, 0
+        self._snapshots: set[tuple[int, int]] = set()
 
     def read(self, segments: Sequence[tuple[str, Content]], visit: Visitor | None = None) -> tuple[Log, Entries]:
         """Return a summary of the WAL, and its entries above the index `above`.
@@ -183,7 +188,9 @@ class LogReader:
         log = replace(
             _log(replay, self._state, self._metadata, segment_end.torn, end),
             empty_vote_term=self._empty_vote_term,
-            is_restored=self._is_restored,
+            is_restored=any(term == 1 for _, term in self._snapshots),
+            snapshots=frozenset(self._snapshots),
+            read_from=_parse_name(ordered[0][0])[1],
         )
         return log, Entries(tuple(c for _, c in ordered), *replay.locations())
 
@@ -214,7 +221,7 @@ class LogReader:
                 message = parse(data)
                 replay.snapshot_at(message.number(1), message.number(2))
                 self._is_empty = self._is_empty and not message.number(1)
-                self._is_restored = self._is_restored or message.number(2) == 1
+                self._snapshots.add((message.number(1), message.number(2)))
             else:
                 raise DataError(f"{name}: expected a record of type 1 to 5, found type {kind}")
 

@@ -147,9 +147,10 @@ def test_a_database_behind_a_missing_snapshot_is_an_error(
     writer.state(2, 900)
     writer.snapshot(900, 2)
     (tmp_path / "member/wal" / FIRST).write_bytes(writer.content + bytes(4096))
+    received = Sample("3.4.23").db("m0")
     for file in files:
         index, _, kind = file.partition(".")
-        name, content = snap_file(int(index), 2) if kind == "snap" else (f"{int(index):016x}.snap.db", b"")
+        name, content = snap_file(int(index), 2) if kind == "snap" else (f"{int(index):016x}.snap.db", received)
         (tmp_path / "member/snap" / name).write_bytes(content)
     database = read_image(Sample("3.4.23").db("m0"))
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, database)  # type: ignore[arg-type]

@@ -74,7 +74,7 @@ class Counted(LocalShell):
         if "/dev/tcp/" in script:  # the recorded WAL lists members that are on none of these hosts
             self.probes += 1
             return Said(0, "", "")
-        known = {raft_snapshot.command(f"{self.data}/member/snap"): "snapshots"}
+        known = {raft_snapshot.command(f"{self.data}/member/snap", f"{self.data}/member/wal"): "snapshots"}
         self.calls.append(known.get(script, "database" if f"{self.data}/member/snap/db" in script else script))
         return super().run(script, seconds=seconds)
 
