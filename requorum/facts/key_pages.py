@@ -38,7 +38,8 @@ PAGES = r"""
 pages() {  # prints every key and value at revision $1, without the headers, which identify the member. Reads the bounds.
   local from='\x00' to start end
   while IFS= read -r to || to=; do
-    if [[ $from$to == *'\x00'* ]]; then  # an argument cannot contain NUL, but a transaction can
+    if [[ $from$to == '\x00\x01' ]]; then first_page "$1" < /dev/null
+    elif [[ $from$to == *'\x00'* ]]; then  # an argument cannot contain NUL, but a transaction can
       printf '\nget --rev=%s -- "%s" "%s"\n\n\n' "$1" "$from" "${to:-\x00}" | ctl txn -w json | skip_headers 2
     else
       printf -v start %b "$from"; printf -v end %b "$to"
@@ -48,6 +49,15 @@ pages() {  # prints every key and value at revision $1, without the headers, whi
     [ -n "$to" ] || return 0
     from=$to
   done
+}
+first_page() {  # the keys that begin with NUL, without a transaction: older releases refuse any at the quota
+  local all rest count='"count":([0-9]+)'
+  all=$(ctl get --rev="$1" --keys-only --limit=1 --prefix -w json '') || return
+  [[ $all == *'"key":"A'[ABCDEFGHIJKLMNOP]* ]] || { echo; return; }  # in base64
+  rest=$(ctl get --rev="$1" --keys-only --limit=1 --from-key -w json $'\x01') || return
+  [[ $rest =~ $count ]] && rest=${BASH_REMATCH[1]} || rest=0
+  [[ $all =~ $count ]] && all=${BASH_REMATCH[1]} || return
+  ctl get --rev="$1" --limit=$((all > rest ? all - rest : 1)) --prefix -w json '' | skip_headers 1
 }
 skip_headers() { local left; for ((left = $1; left > 0; left--)); do read -rd '}' _ || return; done; cat; }
 """

@@ -11,7 +11,7 @@ from requorum.changes.space import Compact, Defragment
 from requorum.engine.survey.usage import SIZES_COMMAND, parse_sizes
 from requorum.etcd.storage.usage import estimate_usage
 from requorum.facts.key_pages import encode_bounds
-from tests.tail.tail_cluster import Cluster, Etcd, Member
+from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_hash_of_keys import put
 
 SHAPES = {"/registry/pods/": (300, 2100), "/registry/events/": (1000, 300), "/big/": (2, 100_000), "\0": (1, 0)}
@@ -39,3 +39,22 @@ def test_the_database_shrinks_to_the_estimate(etcds: list[Etcd], tmp_path: Path,
                 bash(second, Defragment("second", 60).script())
                 size = int(second.client(30).call("maintenance/status")["dbSize"])
                 assert size == pytest.approx(usage.size, rel=0.08), etcd.version
+
+
+@pytest.mark.parametrize("which", [slice(1), pytest.param(slice(None), marks=pytest.mark.full)], ids=["one", "all"])
+@pytest.mark.parametrize("keys", [["a", "z"], ["\0", "\0a", "\1", "z"]], ids=["text", "binary"])
+def test_keys_are_listed_at_the_quota(etcds: list[Etcd], tmp_path: Path, which: slice, keys: list[str]) -> None:
+    """Older releases refuse even a read-only transaction there (etcd issue 13429)."""
+    quota = 1 << 20
+    for etcd in etcds[which]:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1) as cluster:
+            [member] = cluster.members
+            put(member, dict.fromkeys(keys, "v"))
+            put(member, {"z": "v" * quota})
+            until("a full database", lambda m=member: int(m.client().call("maintenance/status")["dbSize"]) > quota)  # type: ignore[misc]
+            member.wait_for_wal()
+            member.kill()
+            member.start(cluster.members, f"--quota-backend-bytes={quota}")
+            until("the restart", member.serves)
+            listing = bash(member, SIZES_COMMAND, encode_bounds([b"m"]))
+            assert [key.decode() for key, _ in parse_sizes(listing.splitlines())] == keys

@@ -31,13 +31,20 @@ _RECORD_OVERHEAD = 14
 
 
 def measure_usage(remote: Remote, facts: HostFacts) -> Usage:
-    """Measure the live data. A healthy member lists it, and the database of any other is fetched.
+    """Measure the live data. A healthy member lists it. Otherwise, or if that fails, the database is fetched.
+
+    Pages of binary keys need transactions, which etcd refuses at the quota before 3.4.20 and in 3.5.0 to 3.5.6.
 
     Raises DataError, OSError, RemoteError or ValueError.
     """
-    if not facts.api.is_healthy:
-        with fetched_store(remote, f"{facts.conf.snap_dir}/db") as store:
-            return estimate_usage(store.sizes())
+    if facts.api.is_healthy:
+        with suppress(RemoteError):
+            return _list_usage(remote, facts)
+    with fetched_store(remote, f"{facts.conf.snap_dir}/db") as store:
+        return estimate_usage(store.sizes())
+
+
+def _list_usage(remote: Remote, facts: HostFacts) -> Usage:
     bounds, script = encode_bounds(page_bounds(remote, facts)), watch_read("Measure the keys", 0, SIZES_COMMAND)
     with temp_directory() as directory:
         remote.fetch(script, directory / "sizes", seconds=120, stdin=bounds)
