@@ -40,6 +40,8 @@ class Manifest:
     """The liveness probe fails without a quorum. Those of current kubeadm releases do not."""
     startup_seconds: int = 0
     """How long etcd has to become ready before the startup probe may kill it; 0 if there is no such probe."""
+    liveness_seconds: int = 0
+    """How long a running etcd may fail its liveness probe before it can be killed; 0 if there is no such probe."""
     user: str = ""
     """The `runAsUser` of the container, or else of the pod; empty if neither has one."""
     group: str = ""
@@ -118,6 +120,7 @@ def parse(text: str, path: str) -> Manifest:
         volumes=volumes_of(root, container, path),
         liveness_needs_quorum=_needs_quorum(child(container, PROBE)),
         startup_seconds=_patience(child(container, "startupProbe")),
+        liveness_seconds=_patience(child(container, PROBE), is_starting=False),
         user=str(user.value) if user else "",
         group=str(group.value) if group else "",
     )
@@ -131,7 +134,7 @@ def _needs_quorum(probe: yaml.Node | None) -> bool:
     return not (path.startswith("/livez") or "serializable=true" in path)
 
 
-def _patience(probe: yaml.Node | None) -> int:
+def _patience(probe: yaml.Node | None, *, is_starting: bool = True) -> int:
     """Return after how many seconds a probe that always fails has the container killed, at the earliest; 0 without one."""
 
     def number(key: str, default: int) -> int:
@@ -140,7 +143,8 @@ def _patience(probe: yaml.Node | None) -> int:
 
     if not isinstance(probe, yaml.MappingNode):
         return 0
-    return max(1, number("initialDelaySeconds", 0) + (number("failureThreshold", 3) - 1) * number("periodSeconds", 10))
+    delay = number("initialDelaySeconds", 0) if is_starting else 0
+    return max(1, delay + (number("failureThreshold", 3) - 1) * number("periodSeconds", 10))
 
 
 def is_of_etcd(text: str, path: str = "") -> bool:

@@ -18,7 +18,7 @@ def compact(facts: HostFacts) -> list[Change]:
 
 def defragment(facts: HostFacts) -> list[Change]:
     """Shrink this member's database file to the records that it contains."""
-    return [Defragment(facts.name, _patience(facts))]
+    return [runtime_of(facts).keep_alive_during(facts, Defragment(facts.name, _patience(facts)))]
 
 
 def disarm(facts: HostFacts) -> list[Change]:

@@ -55,6 +55,10 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         """Remove the fence from a host whose etcd is to remain stopped."""
         return self.unfence(facts)
 
+    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
+        """Keep health checks from killing etcd during a change in which it answers no request."""
+        return change
+
     def extract_tools(self, facts: HostFacts) -> Change | None:
         """Make etcd's programs available on the host while etcd is stopped; None if they always are."""
         return ExtractTools(facts.name, facts.image)

@@ -22,7 +22,7 @@ from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import KUBEADM_LOG_COMMAND
 from requorum.problems import Problem
 from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps
-from requorum.runtimes.static_pod.kubelet import ReturnManifest, RunPod, StopPod, set_force
+from requorum.runtimes.static_pod.kubelet import KeepPodAlive, ReturnManifest, RunPod, StopPod, set_force
 from requorum.runtimes.static_pod.problems import check_single_manifest
 from requorum.runtimes.static_pod.runtime import StaticPod
 
@@ -77,6 +77,10 @@ class KubeadmPod(StaticPod):
         if found and found.written and (found.etcd, found.enabled) == ("inactive", "enabled"):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
+
+    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
+        tolerated = facts.unit.pod.manifest.liveness_seconds if facts.unit.pod else 0
+        return KeepPodAlive(facts.name, facts.unit.runtime.unit, change, tolerated) if tolerated else change
 
     def save_log(self, facts: HostFacts, directory: str) -> list[Change]:
         return [SavePodLog(facts.name, directory)]

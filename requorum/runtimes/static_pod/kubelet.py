@@ -222,6 +222,56 @@ move_manifest {_HOME}"""
 
 
 @dataclass(frozen=True)
+class KeepPodAlive(Change):
+    """Apply a change that blocks etcd, and restart the kubelet each time before its liveness probe would kill etcd.
+
+    A change that ends sooner causes no restart. The kubelet is never left stopped, however the script ends.
+    """
+
+    node: str
+    change: Change
+    tolerated: int
+    """How many seconds of failures the probe tolerates."""
+
+    @property
+    def _interval(self) -> int:
+        return max(1, self.tolerated * 3 // 4)
+
+    def describe(self) -> str:
+        return (
+            f"{self.change.describe()}, with systemctl try-restart {self.node} every {self._interval} s until it ends"
+        )
+
+    def test(self) -> str:
+        return self.change.test()
+
+    def act(self) -> str:
+        return f"""trap '' PIPE HUP  # etcd continues even if the connection is lost
+block_etcd() {{
+{self.change.act()}
+}}
+reset_probe() {{  # ends when its input is closed
+  while read -rt {self._interval} _; [ $? -gt 128 ]; do
+    echo "etcd is still busy. Restarting {self.node}, so that no probe kills it."
+    systemctl reset-failed {self.node} 2>/dev/null
+    systemctl try-restart {self.node}
+  done
+}}
+local busy result
+exec {{busy}}> >(reset_probe >&2)
+block_etcd; result=$?
+exec {{busy}}>&-
+return $result"""
+
+    @property
+    def seconds(self) -> float:
+        return self.change.seconds
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return self.change.after(facts)
+
+
+@dataclass(frozen=True)
 class SetManifestForce(SetForce):
     """Like SetForce, for kubeadm's manifest, wherever it is. In the manifest directory, the kubelet then replaces the pod."""
 
