@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+from requorum.diagnosis.hazards.other_process import is_other_etcd
 from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict.lineage import own_id
@@ -71,7 +72,9 @@ def missing_listen_addresses(facts: HostFacts) -> list[str]:
 
 
 def without_foreign_response(facts: HostFacts) -> HostFacts:
-    """Discard what etcd's API reported if it was queried at an address that this host has lost."""
+    """Discard what etcd's API reported if only another etcd is running, or if this host has lost the queried address."""
+    if facts.processes and all(is_other_etcd(facts, one) for one in facts.processes):
+        return replace(facts, api=Api(None, None, linear=False, error="only another etcd is running"))
     queried = _hosts(facts.conf.client_urls)
     if not queried or not set(queried) <= set(missing_listen_addresses(facts)):
         return facts
@@ -241,10 +244,20 @@ def _describe_settings(move: Move) -> str:
 def without_moved(outage: Outage) -> Outage:
     """Return the outage in which only the members that their peers can still find count as intact."""
     moved = {facts.name for facts, _ in _moved(outage.hosts)}
-    forced = [facts for facts in outage.hosts.current if facts.own_marker or facts.forced_by]
+    forced = [
+        facts for facts in outage.hosts.current if (facts.own_marker or facts.forced_by) and not _awaits_force(facts)
+    ]
     if len(outage.voters) == 1 and any(facts.move and not facts.move.settings for facts in forced):
         return outage  # the forced start is done, and the survivor only has to start
     return replace(outage, intact=outage.intact - moved)
+
+
+def _awaits_force(facts: HostFacts) -> bool:
+    """Return whether a recovery has yet to force this member. Being the only voter is no sign of a forced start."""
+    marker = facts.own_marker
+    if marker is None or not marker.forces or facts.forced_by_marker or facts.data is None:
+        return False
+    return marker.member_ids == {member.id for member in facts.data.members}
 
 
 def prevents_restart(outage: Outage) -> bool:

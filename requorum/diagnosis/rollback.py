@@ -336,6 +336,9 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
     if survivor.forced and not survivor.was_found_forced:
         return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _finish())]
+    if survivor.forced_by_marker and len(marker.members) == 1:  # A forced start does not change such a member list.
+        summary = "The point of no return has passed. The forced start has begun, and etcd may have new writes."
+        return [Problem("abort-too-late", marker.survivor, summary, _finish())]
     reached = reached_hosts(survey)
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.
     if removers := ", ".join(removed_by(survivor, reached)):

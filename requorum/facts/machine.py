@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from requorum.facts import requirements
 from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses
 from requorum.facts.image_files import IMAGE_FILES
+from requorum.facts.listeners import LISTENERS, Listener, parse_listeners
 from requorum.facts.nearby_data import NEARBY
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.requirements import Provisions
@@ -165,7 +166,7 @@ user=
             + f"ports=\netcd_lives || ports=$({PORTS_COMMAND.strip()})\netcd_lives && ports=\n"
             + 'echo "ports=$ports"\n'
             + f'echo "addresses=$({OWN_ADDRESSES})"\n'
-            + (_VERSIONS if versions else "")
+            + (f"{LISTENERS}\n{_VERSIONS}" if versions else "")
             + f"[ ! -e {MASTER_CONFIG} ] || echo master=yes\n"
             + r"""
 free data_free "${data:-/var/lib/etcd}"
@@ -357,6 +358,8 @@ class Machine:
     """The host has a master-config.yaml, whether or not the inventory lists it as a master."""
     addresses: tuple[str, ...] = ()
     """The IP addresses of its interfaces; empty if they are unknown."""
+    listeners: tuple[Listener, ...] = ()
+    """The processes that were listening when the host was first surveyed."""
     etcdutl_version: str = ""
     """Empty if etcdutl was not found."""
     tools_assumed: bool = False
@@ -455,6 +458,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             addresses=parse_addresses(values.get("addresses", "")),
             etcdutl_version=values.get("etcdutl", ""),
             tools_assumed=values.get("etcd_from") == "assumed",
+            listeners=known.listeners if known else parse_listeners(output),
             provisions=known.provisions if known else requirements.parse(output),
         )
     except (KeyError, ValueError) as error:

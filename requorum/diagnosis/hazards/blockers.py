@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.endpoints import host_addresses
+from requorum.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
 from requorum.diagnosis.preflight.authentication import denial
 from requorum.diagnosis.verdict.unreachable import (
     Survey,
@@ -110,21 +111,8 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
                 command(facts.advisor.definition_command(facts)),
             ),
         )
-    foreign = [p for p in facts.processes if not p.uses_data_of(conf)]
-    member_runs_too = len(foreign) < len(facts.processes)
-    if foreign and member_runs_too:
-        processes = ", ".join(f"{p.pid} (data directory {p.data_dir})" for p in foreign)
-        yield Problem(
-            "second-etcd-process",
-            facts.name,
-            f"Another etcd is running next to the member: process {processes}.",
-            lines(
-                "It may belong to another cluster or to a test. Find out what started it:",
-                command(f"systemctl status {foreign[0].pid}"),
-                "Keep it stopped until the recovery has ended.",
-            ),
-        )
-    instead = [] if member_runs_too else foreign
+    yield from find_other_processes(facts)
+    instead = [p for p in facts.processes if not p.uses_data_of(conf) and p not in other_processes(facts)]
     # If the source includes etcd's command, flags and further files are among the settings already.
     unread = () if conf.launch else (*facts.unit.overrides, *(f"{f} in ExecStart" for f in facts.unit.overriding_flags))
     running = [
@@ -289,8 +277,8 @@ def check_process_is_current(facts: HostFacts) -> list[Problem]:
     differences = [
         f"{conf.locate(name)} is {redact_value(conf.get(name)) or 'not set'}, "
         f"but process {process.pid} has {redact_value(process.setting(name)) or 'none'}"
-        for process in facts.processes
-        if process.has_arguments and not process.config_file and process.uses_data_of(conf)
+        for process in member_processes(facts)
+        if process.has_arguments and not process.config_file
         for name in _ACCESS_SETTINGS
         if split_urls(process.setting(name)) != split_urls(conf.get(name))
     ]

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum import invocation
+from requorum.diagnosis.hazards.other_process import member_processes
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data, start_command
 from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, reached_hosts
@@ -32,7 +33,7 @@ def process_with_detached_files(facts: HostFacts) -> Process | None:
     Two other causes are reported separately: a WAL that is configured to be elsewhere (`has_wal_elsewhere`), and a
     container whose data directory has a different path on the host (`Machine.bound`).
     """
-    for process in _member_processes(facts):
+    for process in member_processes(facts):
         elsewhere, bound = has_wal_elsewhere(facts, process), facts.machine.bound
         if any(file.is_deleted or not (bound or (elsewhere and not file.is_database)) for file in process.only_open):
             return process
@@ -147,17 +148,12 @@ def find_active_writers(reached: Sequence[HostFacts]) -> list[Problem]:
     ]
 
 
-def _member_processes(facts: HostFacts) -> list[Process]:
-    """Return the etcd processes that are not known to use another data directory than the member's."""
-    return [process for process in facts.processes if process.uses_data_of(facts.conf)]
-
-
 def _unread_wals(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the members whose WAL is intact but not where the survey looked, so that they appear to have no data."""
     found = [
         (f, process, file.path.rpartition("/")[0])
         for f in reached
-        for process in _member_processes(f)
+        for process in member_processes(f)
         for file in process.only_open[-1:]
         if not (f.api.is_healthy or file.is_hidden) and has_wal_elsewhere(f, process)
     ]

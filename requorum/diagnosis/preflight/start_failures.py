@@ -137,6 +137,8 @@ def port_conflicts(facts: HostFacts) -> list[Problem]:
     if facts.processes or not taken:
         return []
     summary = f"Another process listens on port {' and '.join(map(str, taken))}."
+    holders = (one for one in facts.machine.listeners if one.port in taken)
+    summary += "".join(f" Process {one.pid} ({one.program}) has port {one.port}." for one in holders)
     return [Problem("port-in-use", facts.name, summary, "Find that process and stop it:\n  ss -ltnp")]
 
 

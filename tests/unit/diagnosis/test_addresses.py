@@ -20,6 +20,7 @@ from requorum.diagnosis.addresses import (
 )
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
 from requorum.diagnosis.preflight.certificates import certificate_orders
+from requorum.diagnosis.rollback import member_lines, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.verdict.unreachable import likely_urls
@@ -354,3 +355,14 @@ def test_address_that_cannot_be_edited_is_left_to_the_operator() -> None:
     found = verdict(moved(0), located(stopped(1), config, new(1)), moved(2))
     assert (codes(found), found.acts) == (["address-not-editable"], False)
     assert f"{units.YAML}: http://{new(1)}:2380" in found.problems[0].remedy
+
+
+@pytest.mark.parametrize("forced_by", ["no", "an earlier", "this"])
+def test_only_member_counts_as_forced_only_once_this_recovery_has_forced_it(forced_by: str) -> None:
+    alone = stopped(0, data(0, (member(0),)))
+    marker = replace(recovery_marker(), members=member_lines(alone), forces=True)
+    record = {"no": None, "an earlier": replace(marker, recovery="20250101-0000"), "this": marker}[forced_by]
+    host = moved(0, replace(alone, marker=marker, forced_by=record), edited=True)
+    found, abort = verdict(host), plan_rollback(inventory(host), survey(host))
+    assert (found.verdict, found.acts) == (Verdict.UNFINISHED if record is marker else Verdict.LOST, True)
+    assert ("abort-too-late" in [one.code for one in abort.problems]) == (record is marker)

@@ -1,0 +1,85 @@
+"""A process that is not the member is named, and is not taken for it."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.addresses import without_foreign_response
+from requorum.diagnosis.preflight.start_failures import port_conflicts
+from requorum.diagnosis.verdict.diagnose import diagnose
+from requorum.facts.host import HostFacts
+from requorum.facts.listeners import LISTENERS, Listener, parse_listeners
+from requorum.facts.open_files import OpenFile
+from requorum.facts.process import Process
+from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
+from tests.unit.diagnosis.messages import codes, text
+
+SHELL = "/user.slice/user-0.slice/session-4.scope"
+
+
+def etcd(flags: str, directory: str, suffix: str = "", group: str = SHELL) -> Process:
+    return Process(200, 1, ("etcd", *flags.split()), {}, group, (OpenFile(9, f"{directory}/member/snap/db{suffix}"),))
+
+
+def running(*processes: Process) -> HostFacts:
+    listeners = (Listener(2379, 200, "etcd"), Listener(2380, 100, "etcd"))
+    return replace(stopped(2), processes=processes, machine=machine(2, listeners=listeners))
+
+
+@pytest.mark.parametrize("beside", [(), (process(),)], ids=["alone", "next to the member"])
+@pytest.mark.parametrize(
+    "other",
+    [
+        etcd("", "/root/default.etcd"),
+        etcd("", "/root/default.etcd", " (deleted)"),
+        etcd("--name m2", "/root/m2.etcd"),
+        etcd("--data-dir /tmp/test", "/tmp/test"),
+        etcd("--config-file test.yaml", "/tmp/test"),
+        etcd("--data-dir /var/lib/etcd", "/var/lib/etcd", " (not seen from the host)", "/system.slice/docker-1.scope"),
+    ],
+)
+def test_other_etcd_is_named_with_its_port(other: Process, beside: tuple[Process, ...]) -> None:
+    found = diagnose(inventory(), survey(healthy(0), healthy(1), running(other, *beside)))
+    assert (codes(found), found.acts) == ([("second-etcd-process", name(2))], False)
+    assert "process 200 (data directory /" in text(found)
+    assert "port 2379," in text(found)
+    assert "mv " not in text(found)
+
+
+@pytest.mark.parametrize(
+    "own",
+    [
+        etcd("--data-dir /var/lib/etcd", "/srv/moved"),
+        etcd("--config-file /etc/etcd/etcd.conf", "/srv/moved"),
+        etcd("--config-file copy.yaml", "/var/lib/etcd", " (deleted)"),
+        etcd("--config-file old.yaml", "/srv/moved", group="/system.slice/etcd.service"),
+    ],
+)
+def test_member_whose_data_is_gone_is_still_the_member(own: Process) -> None:
+    found = diagnose(inventory(), survey(healthy(0), healthy(1), running(own)))
+    assert ("data-dir-deleted", name(2)) in codes(found)
+
+
+def test_response_of_another_etcd_is_discarded() -> None:
+    other = etcd("", "/root/default.etcd")
+    assert not without_foreign_response(replace(healthy(2), processes=(other,))).api.is_healthy
+    assert without_foreign_response(replace(healthy(2), processes=(other, process()))).api.is_healthy
+
+
+def test_any_program_on_the_port_is_named() -> None:
+    listeners = (Listener(22, 5, "sshd"), Listener(2379, 7, "haproxy"))
+    [problem] = port_conflicts(replace(stopped(0), machine=machine(0, ports=frozenset({2379}), listeners=listeners)))
+    assert problem.summary == "Another process listens on port 2379. Process 7 (haproxy) has port 2379."
+
+
+@pytest.mark.skipif(not shutil.which("ss"), reason="needs ss")
+def test_listeners_are_read() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        found = parse_listeners(subprocess.check_output(["bash", "-c", LISTENERS], text=True))
+        assert (server.getsockname()[1], os.getpid()) in [(one.port, one.pid) for one in found]
