@@ -34,6 +34,10 @@ SMALL_BYTES = 2 << 20
 """A database up to this size is fetched sooner than a sandbox starts."""
 
 
+class CompactedError(UnexpectedOutputError):
+    """Members could not be compared, because a compaction overtook every attempt."""
+
+
 def page_bounds(remote: Remote, facts: HostFacts) -> list[bytes]:
     """Return the keys at which the pages of a member's data begin. Raises RemoteError."""
     size = database_bytes(facts)

@@ -9,11 +9,12 @@ from typing import cast
 import pytest
 
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.comparisons.hashes import COMPACTED, CompactedError
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.joins.join import Learner
 from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import UnexpectedOutputError
-from requorum.facts.api import LIST_COMMAND, STATUS_COMMAND, Api, Status
+from requorum.facts.api import LIST_COMMAND, STATUS_COMMAND, Api, Hash, Status
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
 
@@ -119,7 +120,9 @@ def test_a_compaction_between_two_hashes_is_only_a_transient_difference() -> Non
     survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
     fixture = cluster(survivor, joiner)
     both = [name(0), name(1)]
-    assert fixture.differing(both) == [f"{name(1)} has hash 2 of cluster 1 at revision 7"]
+    assert fixture.differing(both) == [
+        f"{name(1)} has hash 2 of cluster 1 at revision 7, but {name(0)} has hash 1 of cluster 1"
+    ]
     assert fixture.differing(both) == []
 
 
@@ -165,3 +168,44 @@ def test_only_the_last_joiner_is_left_to_the_final_comparison(
     vars(fixture.run).update(hosts=lambda _: (name(1), name(2)), added=set(map(name, added)))
     vars(fixture.diagnosis).update(verdict=verdict)
     assert [n for n in (1, 2) if fixture.is_compared_next(name(n))] == last
+
+
+@pytest.mark.parametrize("compacted", [5, 7, 9], ids=["still compacting", "at the revision", "past the revision"])
+def test_a_race_with_the_same_compaction_is_no_difference(compacted: int) -> None:
+    survivor, joiner = Etcd(0), Etcd(1)
+    survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
+    survivor.compactions, joiner.compactions = iter([compacted] * 2), iter([compacted] * 2)
+    assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
+
+
+@pytest.mark.parametrize("compacted", [(7, 7), (3, 5)])
+@pytest.mark.parametrize("keys", [(1, 1), (1, 2), None], ids=["equal", "different", "compacted"])
+def test_keys_decide_if_the_hashes_stay_incomparable(
+    monkeypatch: pytest.MonkeyPatch, compacted: tuple[int, int], keys: tuple[int, int] | None
+) -> None:
+    both = [name(0), name(1)]
+
+    def fake_hash(etcd: EtcdMember, revision: int, bounds: list[bytes] | None) -> Hash:
+        n = both.index(etcd.name)
+        if bounds is None:
+            return Hash(1, n, compacted[n])
+        if keys is None:
+            raise UnexpectedOutputError(etcd.name, expected="a hash", found=COMPACTED, advice="")
+        return Hash(1, keys[n])
+
+    monkeypatch.setattr(EtcdMember, "hash_at", fake_hash)
+    monkeypatch.setattr("requorum.engine.fixtures.cluster.page_bounds", lambda *_: [])
+    fixture = cluster(Etcd(0), Etcd(1))
+    if keys is None:
+        with pytest.raises(CompactedError):
+            fixture.differing(both)
+        [stuck] = cluster(Etcd(0), Etcd(1, revision=2)).differing(both)
+        assert stuck.startswith(f"{name(1)} stays at revision 2")
+    else:
+        assert len(fixture.differing(both)) == len(set(keys)) - 1
+
+
+def test_a_lasting_difference_after_a_compaction_is_reported() -> None:
+    survivor, joiner = Etcd(0), Etcd(1)
+    joiner.hashes, survivor.compactions, joiner.compactions = iter((2, 2)), iter((5, 5)), iter((5, 5))
+    assert len(cluster(survivor, joiner).differing([name(0), name(1)])) == 1
