@@ -26,7 +26,6 @@ from requorum.api import (
     require,
     skip,
     step,
-    wait_for,
 )
 
 
@@ -71,7 +70,10 @@ def test_same_data(cluster: Cluster) -> None:
         "all healthy members have the same hash at one revision",
         otherwise=dry_run_advice(),
     ):
-        wait_for(cluster.differing_members, [], timeout=15)
+        differing, skipped = cluster.compare_members()
+        assert not differing, "\n".join(differing)
+        if skipped:
+            skip(skipped)
     members = cluster.diagnosis.members
     if left_out := describe_left_out(cluster, lambda facts: facts.name in members):
         skip(left_out)

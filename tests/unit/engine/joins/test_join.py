@@ -199,6 +199,9 @@ def test_keys_decide_if_the_hashes_stay_incomparable(
     if keys is None:
         with pytest.raises(CompactedError):
             fixture.differing(both)
+        monkeypatch.setattr(fixture, "differing_members", lambda: fixture.differing(both))
+        differing, skipped = fixture.compare_members()
+        assert (differing, "compacted" in skipped) == ([], True)
         [stuck] = cluster(Etcd(0), Etcd(1, revision=2)).differing(both)
         assert stuck.startswith(f"{name(1)} stays at revision 2")
     else:
