@@ -29,7 +29,9 @@ def test_could_be_changed(host: Host, cluster: Cluster) -> None:
     with precondition("the host can be changed safely"):
         problems = check_host(host.facts, cluster.backup.directory, fetches=bool(cluster.run.inventory.backup.fetch))
         problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)
-        require(problems)
+        upgrades = host.facts.advisor.image_problems(host.facts)  # An upgrade that is being prepared is no fault.
+        require(problem for problem in problems if problem not in upgrades)
+    note_each([f"{problem.summary} {problem.remedy}" for problem in upgrades])
     note_each(unknown_version_notes(host.facts))
     if host.facts.version_unconfirmed:
         skip("the etcd version in its image is unknown")

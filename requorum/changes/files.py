@@ -284,6 +284,7 @@ reader={quote(self.reader)}
         return f"""path={quote(self.path)} like={quote(self.like)}
 folder=$(dirname "$path")
 mkdir -p "$folder" || return 1
+rmdir "$path" 2>/dev/null  # Docker creates a directory in place of a missing file that it is to mount
 {close if self.reader_of else ""}{new_file('"$path"')}
 {{ {printed}; }} > "$new"
 [ "$(sha256sum < "$new")" = "{self.sha256}  -" ] || {{ rm -f "$new"

@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 
 from requorum.changes.base import Change, quote
 from requorum.changes.config import force_only_once
+from requorum.changes.image_pulls import WITHOUT_PULLS
 from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.facts.api import Api, Member, MemberList, Status
@@ -51,13 +52,28 @@ serves() {  # succeeds if this host's member responds and knows a leader
 """Shell: `serves` replaces systemd's readiness notification for an etcd that cannot send it. Needs `ctl`."""
 
 
-def _extend_start_timeout(unit: str, seconds: int) -> str:
-    """Return shell that raises the unit's start timeout while the script runs, so systemd does not restart etcd."""
-    path = f"{DROP_INS}/{unit}.d/zz-requorum-start.conf"
-    return f"""restore_timeout() {{ rm -f {path}; rmdir "$(dirname {path})" 2>/dev/null; systemctl daemon-reload; }}
-trap restore_timeout EXIT
-trap 'exit 1' HUP INT TERM
-mkdir -p "$(dirname {path})" && printf '[Service]\\nTimeoutStartSec={seconds}\\n' > {path} && systemctl daemon-reload || return 1
+def _adjust_start(unit: str, seconds: int = 0, *, keeps_image: bool) -> str:
+    """Return shell that overrides the unit while the script runs.
+
+    It raises the start timeout to `seconds`, so that systemd does not restart etcd, and with `keeps_image` suppresses pulls.
+    The commands of a forced start go into that start's own drop-in, so that they cannot outlast it.
+    """
+    path, forced = f"{DROP_INS}/{unit}.d/zz-requorum-start.conf", last_drop_in(unit)
+    timeout = f"TimeoutStartSec={seconds}" if seconds > _SYSTEMD_SECONDS else ""
+    if not timeout and not keeps_image:
+        return ""
+    return f"""{WITHOUT_PULLS if keeps_image else ""}\
+restore_unit() {{ rm -f {path}; rmdir "$(dirname {path})" 2>/dev/null; systemctl daemon-reload; }}
+override() {{ [ -z "$2" ] || {{ mkdir -p "${{1%/*}}" && (umask 077; printf '[Service]\\n%s\\n' "$2" >> "$1"); }}; }}
+[ ! -e {path} ] || restore_unit  # left by a script that was killed
+commands={f"$(without_pulls {unit}) || return 1" if keeps_image else ""}
+if [ -n "{timeout}$commands" ]; then
+  trap restore_unit EXIT
+  trap 'exit 1' HUP INT TERM
+  [ -z "$commands" ] || echo "This start does not pull an image that the host already has."
+  if [ -e {forced} ]; then override {forced} "$commands"; else override {path} "$commands"; fi &&
+    override {path} "{timeout}" && systemctl daemon-reload || return 1
+fi
 """
 
 
@@ -194,6 +210,8 @@ class StartEtcd(Start):
     unit: str = SERVICE
     poll: bool = False
     """Poll etcd for readiness, because it runs in a container or its unit is not of Type=notify."""
+    keeps_image: bool = field(default=False, compare=False, repr=False)
+    """The unit runs a container, and must not pull an image that is present."""
 
     def describe(self) -> str:
         return f"systemctl start {self.unit}"
@@ -204,9 +222,9 @@ class StartEtcd(Start):
 
     def act(self) -> str:
         seconds = int(self.patience)
-        extend_timeout = _extend_start_timeout(self.unit, int(self.seconds)) if self.seconds > _SYSTEMD_SECONDS else ""
+        adjust = _adjust_start(self.unit, int(self.seconds), keeps_image=self.keeps_image)
         runtime = RuntimeFacts(unit=self.unit)
-        return f"""{self.define_is_receiving()}{extend_timeout}{WATCH_LOG}systemctl reset-failed {self.unit} 2>/dev/null
+        return f"""{self.define_is_receiving()}{adjust}{WATCH_LOG}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
 is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
@@ -240,6 +258,8 @@ class RunEtcd(Change):
     """Start etcd's unit and wait only until its process runs. Without a quorum it never becomes ready."""
 
     unit: str = SERVICE
+    keeps_image: bool = field(default=False, compare=False, repr=False)
+    """As in `StartEtcd`."""
 
     def describe(self) -> str:
         return f"systemctl start --no-block {self.unit}"
@@ -250,7 +270,8 @@ case $(systemctl show {self.unit} -p MainPID) in MainPID=0) return 1;; esac
 etcd_lives"""
 
     def act(self) -> str:
-        return f"systemctl reset-failed {self.unit} 2>/dev/null; systemctl start --no-block {self.unit}"
+        adjust = _adjust_start(self.unit, keeps_image=self.keeps_image)
+        return f"{adjust}systemctl reset-failed {self.unit} 2>/dev/null; systemctl start --no-block {self.unit}"
 
 
 @dataclass(frozen=True)

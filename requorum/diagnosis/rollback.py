@@ -445,7 +445,7 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
     if facts.unit.masked and baseline.starts and not facts.processes:
         remedy = f"Unmask it on {facts.name}, then abort again:\n  systemctl unmask {facts.unit.runtime.short}"
         return [Problem("abort-unit-masked", facts.name, "etcd was masked outside Requorum.", remedy)]
-    return []
+    return facts.advisor.restart_obstacles(facts) if baseline.starts else []
 
 
 def _finish() -> str:

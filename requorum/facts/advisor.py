@@ -105,6 +105,14 @@ class RuntimeAdvisor(Protocol[Facts]):
         """Return the settings that this runtime would pass to etcd incorrectly."""
         return []
 
+    def image_problems(self, facts: Facts) -> list[Problem]:
+        """Return why the next start may run another image. They are among the `restart_obstacles`."""
+        return []
+
+    def restart_obstacles(self, facts: Facts) -> list[Problem]:
+        """Return what a restart would change without the operator's consent. They are among the `obstacles`."""
+        return self.image_problems(facts)
+
     def duplicates(self, facts: Facts) -> list[Problem]:
         """Return the second definitions of etcd that would make stopping or starting it unreliable."""
         return []

@@ -1,4 +1,4 @@
-"""Ask Compose for the settings of a member, and check that re-creating its container would keep its data and image.
+"""Ask Compose for the settings of a member, and find out what re-creating its container would change.
 
 Compose's output and its errors may contain the secrets of any service, so neither is recorded.
 """
@@ -9,15 +9,17 @@ import hashlib
 import json
 import re
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from requorum.etcd.config.compose import rendered
-from requorum.etcd.config.compose.project import Created, Project
+from requorum.etcd.config.compose.differences import changed_mounts, existing_mounts, find_differences
+from requorum.etcd.config.compose.project import Created, Difference, Project
 from requorum.etcd.config.compose.rendered import Rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import CLIENT_PORT, ConfigError, ConfigSource, EtcdConfig, MissingFileError, host_path
-from requorum.facts import config_files
+from requorum.etcd.config.volumes import Volume
+from requorum.facts import config_files, container_engine
 from requorum.facts.config_files import Files
 from requorum.facts.containers import ENGINE
 from requorum.facts.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
@@ -37,15 +39,30 @@ def read_settings(host: str, project: Project, created: Created | None, files: F
         if missing := [path for path in (*project.files, *project.env_files) if path not in files.texts]:
             raise MissingFileError(missing[0], f"The Compose project {project.name}")
         _require_compose(host, files)
-        service = _rendered(project, files)
-        image, mounts = _image(service, created, files), created.mounts if created else ()
-        source = ComposeSource(project, service, image, mounts, files.answers.get("home", ""))
+        volumes = container_engine.volumes_in(files)
+        service = _rendered(project, files, volumes)
+        names = [one.volume for one in service.mounts if one.volume]
+        container_engine.ask_volumes("docker", names, files)
+        if not created:  # A container that was found confirms the data root.
+            container_engine.require_located(host, "docker", names, files)
+        image, mounts = _image(service.image, created, files), created.mounts if created else ()
+        source = ComposeSource(project, service, image, mounts, files.answers.get("home", ""), named_volumes=volumes)
         _require_read(host, files, source.wanted(files.texts))
-        conf = _confirmed(source, files.texts).parse(files.texts)
+        try:
+            source = _confirmed(source, files.texts)
+        except MissingFileError as error:
+            _require_same_mounts(host, source, created, [error.path])
+            raise
+        conf = source.parse(files.texts)
         _require_lasting_data(host, source, conf, created)
-        if created:
-            _require_same_image(host, source, created)
+        _require_same_mounts(host, source, created, (*conf.referenced_files, *conf.texts))
         _require_client_port(host, source, conf)
+        if created:
+            problems = _check_same_image(host, source, created)
+            if problems:  # The running etcd has the defaults of its own image.
+                source = replace(source, image=_image(created.image_id or created.image, created, files))
+            differences = tuple(find_differences(source, created, files.texts))
+            conf = replace(source, image_problems=problems, differences=differences).parse(files.texts)
     except MissingFileError as error:
         _require_read(host, files, [error.path])
         remedy = "Restore the file. If the project has moved, re-create etcd's container from its new directory."
@@ -70,7 +87,7 @@ def updated(source: ConfigSource, files: Files) -> ConfigSource | None:
     """Return a source after the output of `command`; None if it has to be discovered again. Raises ConfigError."""
     if not isinstance(source, ComposeSource) or "compose" not in files.answers:
         return source
-    service = _rendered(source.project, files)
+    service = _rendered(source.project, files, source.named_volumes)
     return _confirmed(replace(source, rendered=service), files.texts) if service == source.rendered else None
 
 
@@ -81,7 +98,7 @@ said=$(timeout 25 {project.command(is_offline=True)} config --format json {shlex
   said=
   docker compose version > /dev/null 2>&1 || answer no-plugin "$(docker-compose version --short 2>/dev/null)"
 }}
-answer compose "$said"; answer home "$HOME"; answer root "$(docker_root)"
+answer compose "$said"; answer home "$HOME"
 """
 
 
@@ -134,10 +151,10 @@ def _require_read(host: str, files: Files, paths: Iterable[str]) -> None:
             raise unreadable_file(host, path, files.unreadable[path])
 
 
-def _rendered(project: Project, files: Files) -> Rendered:
+def _rendered(project: Project, files: Files, volumes: Mapping[str, Volume]) -> Rendered:
     if not files.answers["compose"]:
         raise ConfigError(f"`docker compose config {project.service}` fails for {', '.join(project.files)}.")
-    return rendered.parse(files.answers["compose"], project, files.answers.get("root", ""))
+    return rendered.parse(files.answers["compose"], project, volumes)
 
 
 def _confirmed(source: ComposeSource, texts: Mapping[str, str]) -> ComposeSource:
@@ -146,45 +163,66 @@ def _confirmed(source: ComposeSource, texts: Mapping[str, str]) -> ComposeSource
     return replace(source, confirmed=hashlib.sha256(content).hexdigest())
 
 
-def _image(service: Rendered, created: Created | None, files: Files) -> Created:
-    """Return the defaults of the service's image. While Docker is stopped, they are inferred from the container."""
-    answer = files.answers.get(f"image {service.image}")
+def _image(name: str, created: Created | None, files: Files) -> Created:
+    """Return the defaults of an image. While Docker is stopped, they are inferred from the container."""
+    answer = files.answers.get(f"image {name}")
     if answer is None:
-        raise UnreadFileError(questions=ENGINE + _ask_image(service.image))
+        raise UnreadFileError(questions=ENGINE + _ask_image(name))
     try:
         found = json.loads(answer)
     except ValueError:
         return replace(created, image_id="") if created else Created()
     config = found.get("Config") or {}
     return Created(
-        image=service.image,
+        image=name,
         entrypoint=tuple(config.get("Entrypoint") or ()),
         command=tuple(config.get("Cmd") or ()),
         environment=dict(pair.partition("=")[::2] for pair in config.get("Env") or ()),
         directory=config.get("WorkingDir", ""),
         image_id=found.get("Id", ""),
+        user=config.get("User", ""),
     )
 
 
-def _require_same_image(host: str, source: ComposeSource, created: Created) -> None:
-    """Raise DiscoveryError if the next container would have another image, which could upgrade etcd unnoticed."""
+def _check_same_image(host: str, source: ComposeSource, created: Created) -> tuple[Problem, ...]:
+    """Return a problem if the next container would have another image, which could upgrade etcd unnoticed."""
     service, next_id = source.rendered, source.image.image_id
     is_same = next_id == created.image_id if next_id and created.image_id else service.image == created.image
     if is_same:
-        return
+        return ()
     if service.image == created.image:
-        summary = f"{service.image} now names another image than the one that the container {service.container} has."
-        keep = f"give the name back to that image:\n  docker tag {shlex.join((created.image_id, created.image))}"
-    else:
-        summary = (
-            f"The container {service.container} has the image {created.image}, but its files name {service.image}."
-        )
-        keep = f"name {created.image} in {source.project.files[-1]} or its `.env`."
+        return (container_engine.moved_tag(host, "docker", service.container, created.image, created.image_id),)
+    summary = f"The container {service.container} has the image {created.image}, but its files name {service.image}."
     remedy = (
-        f"A recovery re-creates the container. To keep etcd's version, {keep}\n"
-        f"If the cluster is healthy and you want the other image, run this on one host at a time:\n{_recreate(source.project)}"
+        f"A recovery re-creates the container. To keep etcd's version, first name {created.image} in "
+        f"{source.project.files[-1]} or its `.env`.\n"
+        f"If you want the other image, run this on one host at a time:\n{_recreate(source.project)}"
     )
-    raise DiscoveryError(Problem("settings-not-applied", host, summary, remedy))
+    return (Problem("settings-not-applied", host, summary, remedy),)
+
+
+def not_applied(host: str, source: ComposeSource, differences: Iterable[Difference], *, starts: bool) -> Problem:
+    """Return the problem that the next container would differ. `starts` says whether the advice may start etcd."""
+    project = source.project
+    summary = f"Re-creating the container {source.rendered.container} would change {'; '.join(one.text for one in differences)}."
+    env_file = (f"{project.directory}/.env", *project.env_files)[-1]
+    how = "on one host at a time" if starts else "which leaves etcd stopped, and rerun before you go on to another host"
+    remedy = (
+        f"If the container is right, correct {' or '.join(project.files)}. Write out a path that begins with `~`, and "
+        f"add the variables that came from your shell to {env_file}.\n"
+        f"If the files are right, re-create the container, {how}:\n"
+        f"  docker compose {project.options()} up {'-d' if starts else '--no-start'} --no-deps --force-recreate "
+        f"{shlex.quote(project.service)}"
+    )
+    return Problem("settings-not-applied", host, summary, remedy)
+
+
+def _require_same_mounts(host: str, source: ComposeSource, created: Created | None, paths: Sequence[str]) -> None:
+    """Raise DiscoveryError if one of these files of the host is not the one that the existing container has mounted."""
+    changed = changed_mounts(source, created) if created else {}
+    folders = tuple(f"{path}/" for path, target in source.volumes if target in changed)
+    if any(f"{path}/".startswith(folders) for path in paths):
+        raise DiscoveryError(not_applied(host, source, changed.values(), starts=False))
 
 
 def _require_client_port(host: str, source: ComposeSource, conf: EtcdConfig) -> None:
@@ -209,16 +247,14 @@ def _require_lasting_data(host: str, source: ComposeSource, conf: EtcdConfig, cr
     service, project = source.rendered, source.project
     recreate = _recreate(project)
     start = source.start_of(created, conf.texts) if created else None
-    # Docker lists a volume with the links in its root directory resolved, so only the end of the path is compared.
-    volumes = {(f"{one.volume}/_data", one.target): one.source for one in service.mounts if one.volume}
-    mounts = [(volumes.get((path.rpartition("/volumes/")[2], to), path), to) for path, to in source.mounts]
+    mounts = existing_mounts(source, created) if created else []
     has_wal_dir = conf.get("wal-dir") or (start and start.values.get("wal-dir"))
     for setting in ("data-dir", "wal-dir") if has_wal_dir else ("data-dir",):
         inside = conf.file_for_etcd(setting)
         now = later = host_path(inside, source.volumes)
         if start and (setting == "data-dir" or start.values.get(setting)):
             inside = start.command.resolve(start.values.get(setting) or f"{start.values.get('name', 'default')}.etcd")
-            now = host_path(inside, [pair for pair in mounts if pair[0]])
+            now = host_path(inside, mounts)
         if not now:
             name, place = shlex.quote(service.container), inside or "its data directory"
             summary = f"etcd keeps its data in {place}, which is in no bind mount or local volume of its container."

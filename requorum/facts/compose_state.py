@@ -11,7 +11,7 @@ FUNCTION = (
     + rf"""
 stored_containers() {{  # prints what `compose_service` asks Docker for, from the files of a stopped Docker
   local file policy
-  grep -lsF "\"{LABEL}.project\":\"$etcd_compose_project\"" "$(docker_root)"/containers/*/config.v2.json |
+  grep -lsF "\"{LABEL}.project\":\"$etcd_compose_project\"" "$(configured_docker_root)"/containers/*/config.v2.json |
     while IFS= read -r file; do
       grep -qF "\"{LABEL}.service\":\"$etcd_compose_service\"" "$file" || continue
       file=${{file%/*}}/hostconfig.json

@@ -15,9 +15,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from requorum.etcd.config.compose.project import Created, Project
-from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.model import EtcdConfig, Port, parse_hosts
 
 DOCKER = "docker.service"
+START_ALONE = f"systemctl start --job-mode=ignore-requirements {DOCKER}"
+"""Starts Docker without the units that it wants, such as etcd's."""
 FENCE = "/var/lib/requorum/fence"
 """Marks a fenced Compose service. Its last line is the restart policy that the container had."""
 FORCE = "/run/requorum-force.yaml"
@@ -38,12 +40,17 @@ docker_is_up() {{
   case $(systemctl show {DOCKER} -p ActiveState) in *=active|*=activating|*=reloading) ;; *) return 1;; esac
 }}
 ask_docker() {{ timeout -k 1 10 docker "$@"; }}
-docker_root() {{
-  local root
-  root=$({{ systemctl show {DOCKER} -p ExecStart; cat /etc/docker/daemon.json; }} 2>/dev/null |
-    sed -nE 's/.*data-root"?[ =:]+"?([^" ]+).*/\1/p' | head -n 1)
-  echo "${{root:-/var/lib/docker}}"
+configured_docker_root() {{  # for a Docker that cannot be asked: from its options, their variables, or its JSON file
+  local text file=/etc/docker/daemon.json path="[\"']?(/[^\"'[:space:]]+)"
+  text=$(systemctl show {DOCKER} -p ExecStart -p Environment -p EnvironmentFiles 2>/dev/null)
+  text+=" $(grep -hsv '^\s*#' $(sed -nE 's/^EnvironmentFiles?=(\S+).*/\1/p' <<< "$text") /dev/null)"
+  [[ ! $text =~ --config-file[=\ ]+$path ]] || file=${{BASH_REMATCH[1]}}
+  text+=" $(cat "$file" 2>/dev/null)"
+  [[ $text =~ (data-root|--graph|\"graph|[\ \"\'=]-g)\"?[[:space:]=:]+$path ]]
+  text=${{BASH_REMATCH[2]%/}}
+  echo "${{text:-/var/lib/docker}}"
 }}
+docker_root() {{ docker_is_up && ask_docker info -f '{{{{.DockerRootDir}}}}' 2>/dev/null | grep ^/ || configured_docker_root; }}
 service_ids() {{  # prints the containers of etcd's service, newest first; the arguments are further options of `docker ps`
   ask_docker ps -aq --no-trunc -f "label={LABEL}.project=$etcd_compose_project" \
     -f "label={LABEL}.service=$etcd_compose_service" -f label={LABEL}.oneoff=False "$@"
@@ -58,17 +65,18 @@ service_log() {{  # the arguments are options of `docker logs`
 LIST = r"""
 if type -P docker > /dev/null; then
   echo docker=yes
-  root=$(docker_root)
-  for path in "$root"/volumes/*/_data/{,*/}member/snap; do [ ! -d "$path" ] || echo "volume_data=${path%/snap}"; done
   if docker_is_up && listed=$(ask_docker ps -a --no-trunc --format '{{.ID}} {{.Image}} {{.Names}} {{.Command}}' 2>/dev/null); then
+    root=$(docker_root)
     listed=$(grep -i etcd <<< "$listed" | grep -v ' k8s_' | cut -d ' ' -f 1)
     [ -z "$listed" ] || ask_docker container inspect -f '{{json .}}' $listed 2>/dev/null |
       while IFS= read -r line; do echo "container=$(base64 -w0 <<< "$line")"; done
   else
+    root=$(configured_docker_root)
     grep -lsi etcd "$root"/containers/*/config.v2.json < /dev/null | while IFS= read -r file; do
       echo "container=$(base64 -w0 "$file") $(base64 -w0 "${file%/*}/hostconfig.json")"
     done
   fi
+  for path in "$root"/volumes/*/_data/{,*/}member/snap; do [ ! -d "$path" ] || echo "volume_data=${path%/snap}"; done
 fi
 """
 """Shell: prints a line for `parse` per container that may run etcd. The lines contain secrets. Needs `ENGINE`."""
@@ -193,23 +201,24 @@ def parse(value: str) -> Container | None:
 
 
 def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None) -> Container:
-    config = found["Config"]
+    config, host_config = found["Config"], host_config or found["HostConfig"]
     labels = config.get("Labels") or {}
     environment = dict(pair.partition("=")[::2] for pair in config.get("Env") or ())
     if FORCE_LABEL in labels:
         environment.pop("ETCD_FORCE_NEW_CLUSTER", None)
     # Docker's files leave out the path of a volume. It is next to the containers' directory.
     root = (found.get("HostnamePath") or "/var/lib/docker").rsplit("/containers/", 1)[0]
+    listed = found.get("Mounts") or (found.get("MountPoints") or {}).values()
     mounts = [
         (mount.get("Source") or f"{root}/volumes/{mount['Name']}/_data", mount["Destination"])
-        for mount in found.get("Mounts") or (found.get("MountPoints") or {}).values()
+        for mount in listed
         if mount.get("Type") in ("bind", "volume") and mount.get("Source") not in (FORCE, FORCE_CONFIG)
     ]
     return Container(
         id=found.get("Id") or found["ID"],
         name=found["Name"].removeprefix("/"),
         status=found["State"].get("Status", "unknown"),
-        restart=(host_config or found["HostConfig"])["RestartPolicy"]["Name"] or "no",
+        restart=host_config["RestartPolicy"]["Name"] or "no",
         created=Created(
             image=config["Image"],
             entrypoint=tuple(config.get("Entrypoint") or ()),
@@ -218,6 +227,15 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
             directory=config.get("WorkingDir", ""),
             mounts=tuple(sorted(mounts)),
             image_id=found.get("Image", ""),
+            volume_names=tuple(sorted((mount["Destination"], mount["Name"]) for mount in listed if mount.get("Name"))),
+            user=config.get("User", ""),
+            ports=tuple(
+                Port(one["HostIp"], int(one["HostPort"]), int(port.removesuffix("/tcp")))
+                for port, bindings in (host_config.get("PortBindings") or {}).items()
+                for one in bindings or ()
+                if port.endswith("/tcp") and one["HostPort"].isdecimal()
+            ),
+            hosts=parse_hosts(host_config.get("ExtraHosts") or ()),
         ),
         labels=labels,
     )

@@ -25,8 +25,9 @@ from requorum.etcd.config.model import (
     NotEtcdError,
     host_path,
 )
+from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
-from requorum.facts import compose_project, compose_settings, containers
+from requorum.facts import compose_project, compose_settings, container_engine, containers
 from requorum.facts.config_files import paths_of
 from requorum.facts.containers import DOCKER
 from requorum.facts.discovery import USUAL_DATA, Candidate, Discovered
@@ -108,10 +109,29 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
     has_usual_file = env_file.PATH not in found.files.missing
     if chosen is None or (chosen.unit.name == SERVICE and isinstance(chosen.error, NotEtcdError) and has_usual_file):
         return _usual_file(host, found, SERVICE)  # the diagnosis reports what is wrong with the unit
-    conf = _settings(host, chosen, found)
+    if chosen.conf is None or (chosen.conf.launch and chosen.conf.launch.image):
+        for name, engine in _source(chosen.unit, found).named_volumes(found.files.texts).items():
+            container_engine.ask_volumes(engine, [name], found.files)
+            container_engine.require_located(host, engine, [name], found.files)
+    conf = _with_image_problems(host, _settings(host, chosen, found), found)
     _require_data_on_host(host, chosen.unit.name, conf)
     others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and (unit or one.is_proxy)]
     return Deployment(chosen.unit.name, conf.source, conf, tuple(one.unit.name for one in others))
+
+
+def _source(unit: Candidate, found: Discovered) -> UnitSource:
+    volumes = container_engine.volumes_in(found.files)
+    return UnitSource(unit.name, unit.files, found.specifiers, accounts=found.accounts, volumes=volumes)
+
+
+def _with_image_problems(host: str, conf: EtcdConfig, found: Discovered) -> EtcdConfig:
+    """Compare the image of a unit's container with that of its next start. Raises UnreadFileError."""
+    source, name = conf.source, conf.launch.container if conf.launch else ""
+    container = source.resolve(conf.texts).command.container if name and isinstance(source, UnitSource) else None
+    if not isinstance(source, UnitSource) or container is None or UNKNOWN in name + container.image:
+        return conf
+    problems = container_engine.check_tag(host, container.engine, name, container.image, found.files)
+    return replace(conf, source=replace(source, image_problems=problems))
 
 
 def _rootless_user(conf: EtcdConfig | None) -> str:
@@ -265,8 +285,7 @@ def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
     if unit.type == "oneshot" and not is_certain:  # a backup or a defragmentation, which may start a temporary etcd
         return None
     try:
-        source = UnitSource(unit.name, unit.files, found.specifiers, accounts=found.accounts)
-        return _Reading(unit, source.parse(found.files.texts))
+        return _Reading(unit, _source(unit, found).parse(found.files.texts))
     except NotEtcdError as error:
         return _Reading(unit, error=error) if is_certain else None
     except ConfigError as error:

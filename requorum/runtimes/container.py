@@ -5,13 +5,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.changes import Change
 from requorum.changes.config import SetForce
 from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.service import ReloadUnits, StartEtcd, StopEtcd
+from requorum.changes.image_pulls import PULL_COMMAND, PULL_OPTION
+from requorum.changes.service import ReloadUnits, RunEtcd, StartEtcd, StopEtcd
 from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource
@@ -38,6 +40,8 @@ from requorum.runtimes.units import UnitRuntime
 ARMED = "/run/requorum-force"
 """A container with `--force-new-cluster` may start only while this file exists. A reboot removes it."""
 
+_PULLS = "pulls an image when etcd starts. That could change etcd's version, or fail without the registry."
+
 _GUARD = "# Requorum forces a new cluster by etcd.conf, and takes this away with it: no reboot starts etcd with that force.\n"
 """Compared with the file on the host, which an earlier release may have written: do not reword it."""
 
@@ -51,7 +55,11 @@ class Container(UnitRuntime):
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         """Start the unit and poll etcd until it serves, because systemd only sees the Docker client."""
-        return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=True)]
+        unit = facts.unit.runtime.unit
+        return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=unit, poll=True, keeps_image=True)]
+
+    def run(self, facts: HostFacts) -> list[Change]:
+        return [RunEtcd(facts.name, facts.unit.runtime.unit, keeps_image=True)]
 
     def stop(self, facts: HostFacts) -> list[Change]:
         runtime, engine, name = facts.unit.runtime, _engine(facts), _restarted_container(facts)
@@ -138,12 +146,26 @@ class Container(UnitRuntime):
         return super().start_advice(facts, [*first, *unforce_steps(facts)])
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
-        problems = check_unit_loaded(facts)
+        problems = check_unit_loaded(facts) + self.restart_obstacles(facts)
         if facts.conf.launch is not None:
             return [*problems, *transient_force.check_forceable(facts), *self.config_problems(facts)]
         if facts.conf.path not in facts.unit.exec_start and not facts.unit.masked:
             problems.append(config_not_read(facts))
         return [*problems, *check_force_not_set(facts), *self.config_problems(facts)]
+
+    def image_problems(self, facts: HostFacts) -> list[Problem]:
+        """Also report a pull in a script or a variable. A start suppresses only those in the unit's own commands."""
+        source = facts.conf.source
+        if not isinstance(source, UnitSource):
+            return []
+        remedy = "Take the pull out before a recovery, and put it back afterwards."
+        return list(source.image_problems) + [
+            Problem("image-pulled-at-start", facts.name, f"{path}, line {number}, {_PULLS}", remedy)
+            for path, text in facts.conf.texts.items()
+            for number, line in enumerate(text.splitlines(), start=1)
+            if path not in source.unit_files or line.lstrip().startswith("Environment")
+            if re.match(f"[^#]*({PULL_COMMAND}|{PULL_OPTION})", line)
+        ]
 
     def config_problems(self, facts: HostFacts) -> list[Problem]:
         return check_no_conflicts(facts) + [

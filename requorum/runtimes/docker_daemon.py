@@ -8,12 +8,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
+from requorum.facts.containers import START_ALONE
 
 IS_DORMANT = "{ systemctl is-active -q docker.socket && ! systemctl is-active -q docker.service; } 2> /dev/null"
 """Shell condition: Docker is stopped, but any `docker` command would start it, and with it every unit that it wants."""
-
-START_ALONE = "systemctl start --job-mode=ignore-requirements docker.service"
-"""Starts a dormant Docker without the units that it wants, such as etcd's."""
 
 UPDATE_POLICY = """update_policy() {
   local deadline=$((SECONDS + 8)) said

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from requorum.changes.base import Change, quote
+from requorum.facts.containers import START_ALONE
 from requorum.facts.image_files import IMAGE_FILES
 from requorum.facts.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
-from requorum.runtimes.docker_daemon import IS_DORMANT, START_ALONE
+from requorum.runtimes.docker_daemon import IS_DORMANT
 
 _NAMES = ("etcd", "etcdctl")
 _OPTIONAL = "etcdutl"
@@ -42,10 +43,11 @@ class ExtractTools(Change):
     def act(self) -> str:
         names = " ".join(_NAMES)
         copy = "docker cp -L" if self.engine == "docker" else f"{self.engine} cp"  # Podman always follows links
+        create = "docker create" if self.engine == "docker" else f"{self.engine} create --pull=missing"
         # The container is never started: etcd's official images have no shell and no cp.
         via_engine = f"""trap '{self.engine} rm -fv {_CONTAINER} > /dev/null 2>&1' EXIT
 {self.engine} rm -fv {_CONTAINER} > /dev/null 2>&1  # left by an interrupted run
-{self.engine} create --name {_CONTAINER} {quote(self.image)} etcd > /dev/null || exit 1
+{create} --name {_CONTAINER} {quote(self.image)} etcd > /dev/null || exit 1
 for name in {names}; do
   for folder in {BIN_DIRECTORIES}; do
     {copy} {_CONTAINER}:/$folder/$name {TOOLS}/$name.part > /dev/null 2>&1 && continue 2

@@ -12,6 +12,14 @@ from tests.rehearsal.test_engines import assert_recovered, assert_survives_recre
 
 pytestmark = pytest.mark.full
 
+AS_YAML = r"""settings=$(cat /proc/$(pidof etcd)/{environ,cmdline} | xargs -0 -n1 printf '%s\n' |
+  sed -nE 's/^(ETCD_|--)([^=]*)=(.*)/\L\2\E: \3/p' | tr _ -)
+tls='(cert-file|key-file|trusted-ca-file|client-cert-auth)'
+grep -vE "$tls" <<< "$settings"
+echo client-transport-security:; sed -nE "s/^$tls/  &/p" <<< "$settings"
+echo peer-transport-security:; sed -nE "s/^peer-$tls/  \1/p" <<< "$settings" """
+"""Shell: prints the settings of the running etcd as its YAML file."""
+
 LAUNCHER = f"""[Service]
 Type=oneshot
 RemainAfterExit=yes
@@ -60,11 +68,7 @@ def test_nothing_starts_a_forced_container_again(lab: Lab) -> None:
     lab.run(
         "etcd-1",
         rf"""set -e
-settings=$(xargs -0 -n1 -a /proc/$(pidof etcd)/environ | sed -nE 's/^ETCD_([^=]*)=(.*)/\L\1\E: \2/p' | tr _ -)
-tls='(cert-file|key-file|trusted-ca-file|client-cert-auth)'
-{{ grep -vE "$tls" <<< "$settings"
-  echo client-transport-security:; sed -nE "s/^$tls/  &/p" <<< "$settings"
-  echo peer-transport-security:; sed -nE "s/^peer-$tls/  \1/p" <<< "$settings"; }} > {path}
+{{ {AS_YAML}; }} > {path}
 sed -i -e '/ETCD_/d' -e '/environment:/a\      ETCD_CONFIG_FILE: /etcd.yaml' -e '$a\      - {path}:/etcd.yaml:ro' \
   {layouts.PROJECT}/docker-compose.yml
 {compose.COMMAND} up -d""",

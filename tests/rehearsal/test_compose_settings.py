@@ -16,8 +16,10 @@ from requorum.facts.config_files import Files
 from requorum.facts.discovery_errors import UnreadFileError
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.runbook_runs import assert_outcome, run
+from tests.rehearsal.restores import back_up
+from tests.rehearsal.runbook_runs import assert_outcome, run, written
 from tests.rehearsal.test_compose import advised
+from tests.rehearsal.test_engines import assert_recovered
 from tests.rehearsal.test_init import init_and_check
 from tests.unit.etcd.compose_projects import NEW, SAMPLES
 
@@ -109,7 +111,38 @@ def test_units_that_start_the_project_are_found(lab: Lab) -> None:
     assert found.launchers == tuple(f"{name}.service" for name in starting)
 
 
-def test_a_tag_that_has_moved_is_refused_until_it_is_moved_back(lab: Lab) -> None:
-    lab.run(HOST, f"docker commit --pause=false etcd {images.ETCD}")
-    lab.run(HOST, advised(run(lab), "docker tag "))
-    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")
+def test_a_recovery_keeps_the_image_settings_and_volume_of_each_container(lab: Lab, tmp_path: Path) -> None:
+    """The survivor's data root is set by a variable of Docker's unit, and its files depend on the operator's shell."""
+    lab.run(
+        HOST,
+        rf"""set -e
+{compose.COMMAND} down; systemctl stop docker
+cd /var/lib/docker; mkdir .moved; mv * .moved
+mkdir -p /etc/systemd/system/docker.service.d
+printf '%s\n' [Service] Environment=ROOT=$PWD/.moved ExecStart= 'ExecStart=/usr/sbin/dockerd -H fd:// --data-root $ROOT' \
+  > /etc/systemd/system/docker.service.d/root.conf
+systemctl daemon-reload; systemctl start docker
+{compose.COMMAND} up -d; docker commit --pause=false -c 'ENV NEW=1' etcd {images.ETCD}""",
+        timeout=120,
+    )
+    lab.wait_healthy()
+    writes = written(lab, 20)
+    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["docker tag "])
+    back_up(lab, tmp_path / "backups")
+
+    lab.run(
+        "etcd-1",
+        rf"""set -e
+sed -i -e '/ETCD_CLIENT_CERT_AUTH/s/true/${{AUTH:-false}}/' -e '$a\      - ~/dumps:/dumps' {layouts.PROJECT}/docker-compose.yml
+HOME=/home/op AUTH=true {compose.COMMAND} up -d""",
+        timeout=60,
+    )
+    lab.break_hosts(lab.hosts[1:], "destroyed")
+    lab.run(HOST, "docker stop etcd", timeout=60)
+    refused = run(lab)
+    said = " ".join(refused.output.split())
+    assert "ETCD_CLIENT_CERT_AUTH from true to false; the mount at /dumps from /home/op/dumps to /root/dumps." in said
+    lab.run(HOST, advised(refused, "docker tag "))
+    lab.run("etcd-1", f"cd {layouts.PROJECT} && echo AUTH=true >> .env && sed -i 's,~,/home/op,' docker-compose.yml")
+    assert_recovered(lab, run(lab), writes)
+    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from lab import Lab
+from lab import Lab, images
 from lab.podman import QUADLETS
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import run, written
+from tests.rehearsal.test_compose import AS_YAML, advised
 from tests.rehearsal.test_engines import assert_recovered, etcd_processes, lose_quorum
 
 pytestmark = pytest.mark.full
@@ -68,3 +69,37 @@ def test_survivor_that_waits_for_readiness_and_host_without_its_volume(lab: Lab)
     lab.run("etcd-1", f"systemctl stop etcd && {notify} && systemctl start --no-block etcd")
     lab.run("etcd-0", f"systemctl stop etcd etcd-data-volume && podman volume rm -f systemd-etcd-data && {notify}")
     assert_recovered(lab, run(lab), writes)
+
+
+def test_pull_policies_a_moved_volume_and_a_mounted_file(lab: Lab) -> None:
+    """Each host would pull in another way, from a loopback port on which no registry listens."""
+    image, unit = "127.0.0.1:1/etcd:lab", lab.host("etcd-2").layout.unit_file
+    conf, storage = "/etc/containers/containers.conf", "/var/lib/containers"
+    for host, path in zip(lab.hosts, (QUADLET, QUADLET, unit), strict=True):
+        lab.run(host, f"podman tag {images.ETCD} {image} && sed -i 's,{images.ETCD},{image},' {path}")
+    lab.run(
+        "etcd-0",
+        rf"""set -e
+{{ {AS_YAML}; }} > /etc/etcd/etcd.yaml
+systemctl stop etcd etcd-data-volume
+mv {storage}/storage/volumes/systemd-etcd-data/_data {storage}/kept
+podman save -q {image} > {storage}/image.tar; podman system reset -f
+printf '[engine]\nvolume_path = "{storage}/elsewhere"\n' >> {conf}
+podman load -q < {storage}/image.tar; systemctl start etcd-data-volume
+mv {storage}/kept/member {storage}/elsewhere/systemd-etcd-data/_data/
+sed -i -e '/^Environment=/d' -e '/^Image=/a Volume=/etc/etcd/etcd.yaml:/etcd.yaml:ro,Z' \
+  -e '/^Image=/a Entrypoint=["{images.ETCD_PROGRAM}", "--config-file", "/etcd.yaml"]' {QUADLET}
+systemctl daemon-reload; systemctl start etcd
+podman commit -q systemd-etcd {image}""",
+        timeout=120,
+    )
+    lab.wait_healthy()
+    writes, _ = lose_quorum(lab, "etcd-0")
+    lab.run("etcd-0", f"sed -i '/^Image=/a Pull=always' {QUADLET} && systemctl daemon-reload")
+    lab.run("etcd-1", f"""printf '[engine]\\npull_policy = "always"\\n' >> {conf}""")
+    lab.run("etcd-2", f"sed -i '/^Type=/a ExecStartPre=/usr/bin/podman pull {image}' {unit} && systemctl daemon-reload")
+    lab.run("etcd-0", advised(run(lab), "podman tag "))
+    lab.run("etcd-0", "systemctl stop etcd", timeout=60)
+
+    assert_recovered(lab, run(lab), writes)
+    assert "--pull always" in lab.run("etcd-0", "systemctl show etcd -p ExecStart").stdout

@@ -27,7 +27,7 @@ class Hints:
 def discover(name: str, remote: Remote, unit: str = "", peers: Iterable[Project] = ()) -> Deployment:
     """Return how a host runs its member. Raises DiscoveryError or RemoteError.
 
-    It takes one round trip. Only Compose, `refuse_foreign`, and a file whose path is assembled from variables, take more.
+    It takes one round trip. Only a container, `refuse_foreign`, and a file whose path is assembled from variables, take more.
     `peers` are the Compose projects of the other hosts, for a host whose container was removed.
     """
     found = replace(_read(name, remote, discovery.command(unit), discovery.parse), peer_projects=tuple(peers))

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from requorum.etcd.config.model import ConfigError, MissingFileError, Port
 from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, line_of, of_word, origin, plain
+from requorum.etcd.config.volumes import Volume
 from requorum.parsing.env_file import Dialect, EnvFileError, variables
 
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
@@ -56,6 +57,19 @@ class Container:
     ports: tuple[Port, ...] = ()
     hosts: tuple[tuple[str, str], ...] = ()
     """The pairs of name and address in `--add-host`."""
+    sources: Mapping[str, Traced] = field(default_factory=dict)
+    """The source of each mount as it is written, by container path."""
+    hidden: Mapping[str, str] = field(default_factory=dict)
+    """A description of each mount that has no path on the host, by container path."""
+
+    def require_on_host(self, path: str) -> None:
+        """Raise ConfigError if a path that Requorum needs is in a mount that only the running container has."""
+        covering = (to for to in (*self.hidden, *self.sources) if f"{path}/".startswith(f"{to}/"))
+        if what := self.hidden.get(max(covering, key=len, default="")):
+            raise ConfigError(
+                f"{path} comes from {what}, which is mounted only while the container runs. Requorum needs it while "
+                "etcd is stopped. Put it on the host, and give the container a bind mount instead."
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +103,10 @@ class Files:
 
     texts: Mapping[str, str]
     hostname: str = ""
+    volumes: Mapping[str, Volume] = field(default_factory=dict)
+    """What the container engine has reported about named volumes."""
+    named_volumes: dict[str, str] = field(default_factory=dict)
+    """The named volumes that were looked up, each with its engine."""
     used: dict[str, Traced] = field(default_factory=dict)
     """The files that were read, each with the text that refers to it."""
     absent: list[str] = field(default_factory=list)

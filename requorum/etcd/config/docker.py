@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
 from requorum.etcd.config.env_file import unquoted
 from requorum.etcd.config.model import Port, parse_hosts
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
+from requorum.etcd.config.volumes import Volume
 from requorum.parsing.env_file import Dialect
 
 STORAGE_CONF = "/etc/containers/storage.conf"
@@ -26,7 +29,7 @@ _SWITCHES = (
 )  # fmt: skip
 """The options of Docker and Podman that take a value only after an equals sign."""
 _VOLUME_ROOTS = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
-"""Where each container engine stores named volumes by default."""
+"""Where each container engine stores named volumes by default. That is assumed only until it has been asked."""
 _LONG_FORMS = {
     "-e": "--env",
     "-u": "--user",
@@ -36,6 +39,7 @@ _LONG_FORMS = {
     "--net": "--network",
 }
 _PUBLISHED = re.compile(r"(?:\[?(.*?)\]?:)?(\d{1,5})(?:-\d+)?:(\d{1,5})(?:-(\d{1,5}))?(?:/tcp)?")
+_JSON_ESCAPE = r'\\(["\\/bfnrt]|u[0-9a-fA-F]{4})'
 _GRAPH_ROOT = re.compile(r"""^[ \t]*graphroot[ \t]*=[ \t]*["'](/[^"'\n]*)""", re.MULTILINE)
 _HARMLESS_GLOBALS = frozenset({"--log-level", "--syslog", "--cgroup-manager", "--events-backend", "--runtime"})
 """The options before `run` that select no other daemon, storage or configuration."""
@@ -80,13 +84,20 @@ def command_in_container(command: Command, files: Files) -> Command | None:
             environment[key] = Value(command.environment[key].text, slot)
         elif key.endswith("*") and command.program == "podman":
             environment |= {name: one for name, one in command.environment.items() if name.startswith(key[:-1])}
+    sources = _sources(options)
+    mounts = _locate(sources, command.program, files)
+    hidden = {target: f"the volume {plain(sources[target])}" for path, target in mounts if not path}
     for word in options.get("--secret", ()):
-        if (fields := _fields(word)).get("type") == "env":
-            key = fields.get("target") or fields.get("source") or plain(word).partition(",")[0]
-            environment[key] = Value(traced.substitute(word, given(UNKNOWN)))
+        fields = {key: plain(value) for key, value in _fields(word).items()}
+        secret = fields.get("source") or plain(word).partition(",")[0]
+        target = fields.get("target") or secret
+        if fields.get("type") == "env":
+            environment[target] = Value(traced.substitute(word, given(UNKNOWN)))
+        else:
+            hidden[posixpath.join("/run/secrets", target)] = f"the Podman secret {secret}"
     last = {name: plain(values[-1]) for name, values in options.items()}
     restarts = last.get("--restart", "no") != "no"
-    volumes = _volumes(options, _volume_root(command.program, files))
+    volumes = tuple(pair for pair in mounts if pair[0])
     ports = () if last.get("--network") == "host" else tuple(_ports(options.get("--publish", ())))
     container = Container(
         plain(rest[0]),
@@ -98,8 +109,10 @@ def command_in_container(command: Command, files: Files) -> Command | None:
         command.program,
         ports,
         hosts=parse_hosts(map(plain, options.get("--add-host", ()))),
+        sources=sources,
+        hidden=hidden,
     )
-    inner = (*options.get("--entrypoint", [])[-1:], *rest[1:])
+    inner = (*_entrypoint(options.get("--entrypoint", [()])[-1]), *rest[1:])
     if not inner or plain(inner[0]).startswith("-"):
         inner = (given(""), *inner)
     return Command(inner, environment, last.get("--workdir", UNKNOWN), container)
@@ -115,7 +128,7 @@ def parse_run(exec_start: str) -> RunLine:
         options={name: [plain(value) for value in values] for name, values in options.items()},
         image="".join(map(plain, rest[:1])),
         arguments=" ".join(map(plain, rest[1:])),
-        volumes=_volumes(options, _VOLUME_ROOTS[engine]),
+        volumes=_locate(_sources(options), engine, Files({})),
         engine=engine,
     )
 
@@ -145,8 +158,22 @@ def _ports(words: Sequence[Traced]) -> Iterator[Port]:
             yield Port("" if UNKNOWN in address else address, int(published) + offset, target)
 
 
-def _fields(word: Traced) -> dict[str, str]:
-    return dict(item.partition("=")[::2] for item in plain(word).split(","))
+def _entrypoint(word: Traced) -> list[Traced]:
+    """Return the words of `--entrypoint`. Podman also accepts a list in JSON."""
+    text, chars = plain(word), tuple(one for one in word if one.char)
+    if not text.lstrip().startswith("["):
+        return [word] if text else []
+    items = (chars[slice(*found.span(1))] for found in re.finditer(r'"((?:[^"\\]|\\.)*)"', text))
+    return [traced.expand(item, _JSON_ESCAPE, lambda found: given(json.loads(f'"{found[0]}"'))) for item in items]
+
+
+def _split(word: Traced, separator: str) -> list[Traced]:
+    return [tuple(part) for is_gap, part in groupby(word, lambda one: one.char == separator) if not is_gap]
+
+
+def _fields(word: Traced) -> dict[str, Traced]:
+    items = {plain(item).partition("=")[0]: item for item in _split(word, ",")}
+    return {key: traced.after(item, len(key) + 1) for key, item in items.items()}
 
 
 def _intended(value: Value) -> Value:
@@ -178,16 +205,24 @@ def _split_options(words: list[Traced]) -> tuple[dict[str, list[Traced]], list[T
     return options, words
 
 
-def _volumes(options: dict[str, list[Traced]], root: str) -> tuple[tuple[str, str], ...]:
-    pairs = [plain(word).split(":")[:2] for word in options.get("--volume", ())]
+def _sources(options: dict[str, list[Traced]]) -> dict[str, Traced]:
+    """Return the host path or the volume's name of each mount, by container path."""
+    pairs = [_split(word, ":")[:2] for word in options.get("--volume", ())]
     for word in options.get("--mount", ()):
         fields = _fields(word)
-        target = fields.get("target") or fields.get("destination") or fields.get("dst", "")
-        pairs.append([fields.get("source") or fields.get("src", ""), target])
-    return tuple(
-        (
-            posixpath.normpath(source) if source.startswith(("/", "$", UNKNOWN)) else f"{root}/{source}/_data",
-            posixpath.normpath(target),
-        )
-        for source, target in (pair for pair in pairs if len(pair) == 2 and all(pair))
-    )
+        target = fields.get("target") or fields.get("destination") or fields.get("dst", ())
+        pairs.append([fields.get("source") or fields.get("src", ()), target])
+    return {posixpath.normpath(plain(pair[1])): pair[0] for pair in pairs if len(pair) == 2 and all(map(plain, pair))}
+
+
+def _locate(sources: Mapping[str, Traced], engine: str, files: Files) -> tuple[tuple[str, str], ...]:
+    """Return the pairs of host path and container path. The former is empty for a volume that is not on the host."""
+    found, root = [], _volume_root(engine, files)
+    for target, word in sources.items():
+        source = plain(word)
+        if source.startswith(("/", "$")) or UNKNOWN in source:
+            found.append((posixpath.normpath(source), target))
+        else:
+            files.named_volumes[source] = engine
+            found.append((files.volumes.get(source, Volume(f"{root}/{source}/_data")).path, target))
+    return tuple(found)

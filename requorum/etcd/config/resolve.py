@@ -71,11 +71,10 @@ def resolve(
     paths: Sequence[str],
     specifiers: Mapping[str, str],
     version: str,
-    texts: Mapping[str, str],
+    files: Files,
     accounts: Sequence[Account] = (),
 ) -> Resolution:
     """Return how a unit with these files starts etcd. Raises ConfigError."""
-    files = Files(texts, specifiers.get("H", ""))
     service = Service(paths, specifiers, files, accounts)
     found = follow(service.commands(), files, version, unit, "ExecStart")
     return Resolution(files, found.command, found.flags, found.variables, found.config_file, found.settings, service)
@@ -114,6 +113,7 @@ def _config_path(command: Command, reference: Traced, files: Files) -> str:
         raise ConfigError(f"{files.where(reference)}: {path} is a systemd credential, which Requorum cannot edit.")
     if command.container is None or UNKNOWN in path:
         return path
+    command.container.require_on_host(path)
     if on_host := host_path(path, command.container.volumes):
         return on_host
     raise ConfigError(

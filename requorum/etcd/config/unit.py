@@ -5,13 +5,16 @@ from __future__ import annotations
 import posixpath
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from requorum.etcd.config import traced, yaml_file
+from requorum.etcd.config.command import Files
 from requorum.etcd.config.env_file import PATH, without_force
 from requorum.etcd.config.model import (
     URL_SETTINGS,
+    ConfigError,
     EtcdConfig,
     Launch,
     Setting,
@@ -25,8 +28,10 @@ from requorum.etcd.config.resolve import Resolution, resolve
 from requorum.etcd.config.systemd import Account, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.unit_edit import splices_for
+from requorum.etcd.config.volumes import Volume
 from requorum.etcd.versions import capabilities
 from requorum.parsing.env_file import Dialect
+from requorum.problems import Problem
 
 _OWN_DROP_INS = ("requorum-fence.conf", "requorum-force.conf", "zzz-requorum-force.conf", "zz-requorum-start.conf")
 _NEEDED = (
@@ -61,6 +66,10 @@ class UnitSource:
     """etcd's version; empty if it is unknown."""
     accounts: tuple[Account, ...] = field(default=(), kw_only=True, compare=False)
     """The users that the host's units name, for `$HOME`."""
+    volumes: Mapping[str, Volume] = field(default_factory=dict, kw_only=True, compare=False)
+    """What the container engine has reported about the unit's named volumes."""
+    image_problems: tuple[Problem, ...] = field(default=(), kw_only=True, compare=False)
+    """Set by discovery: why the next container would have another image than the existing one."""
     used: tuple[str, ...] = field(default=(), kw_only=True)
     """Set by `parse`: the files that it read, with the main one first."""
     absent: tuple[str, ...] = field(default=(), kw_only=True)
@@ -99,8 +108,21 @@ class UnitSource:
 
     def resolve(self, texts: Mapping[str, str], last_drop_ins: tuple[str, ...] = ()) -> Resolution:
         """Return how the unit starts etcd, possibly with further drop-ins. Raises ConfigError."""
+        return self._resolve(self._files(texts), last_drop_ins)
+
+    def named_volumes(self, texts: Mapping[str, str]) -> dict[str, str]:
+        """Return the engine of each named volume, even if `parse` would fail for lack of a file in one of them."""
+        files = self._files(texts)
+        with suppress(ConfigError):
+            self._resolve(files)
+        return files.named_volumes
+
+    def _files(self, texts: Mapping[str, str]) -> Files:
+        return Files(texts, self.specifiers.get("H", ""), self.volumes)
+
+    def _resolve(self, files: Files, last_drop_ins: tuple[str, ...] = ()) -> Resolution:
         paths = (*self.operator_files, *last_drop_ins)
-        return resolve(self.unit, paths, specifiers_of(self.unit, self.specifiers), self.version, texts, self.accounts)
+        return resolve(self.unit, paths, specifiers_of(self.unit, self.specifiers), self.version, files, self.accounts)
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the effective settings. Raises ConfigError, or its kinds MissingFileError and NotEtcdError."""
@@ -134,6 +156,9 @@ class UnitSource:
         )
         require_valid_urls(config)
         config = replace(config, defaults=defaults_of(config))
+        if container := found.command.container:
+            for name in ("data-dir", "wal-dir", *(name for name in settings if name.endswith("-file"))):
+                container.require_on_host(config.file_for_etcd(name))
         if UNKNOWN in "".join((config.data_dir, config.wal_dir, *config.referenced_files)):
             raise files.computed(found.command.words[0], "the host path of a volume")
         return config

@@ -10,6 +10,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from itertools import product
 
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.model import ConfigError, variable_of
@@ -83,18 +84,23 @@ def _follows(source: UnitSource, old: Resolution, drop_in: str, *names: str) -> 
 def _attempts(old: Resolution, wanted: Mapping[str, str]) -> Iterator[list[Splice]]:
     """Yield the edits that may have the effect, the smallest first."""
     container, common = old.command.container, list[Splice]()
+    remounts: list[list[Splice]] = [[]]
     if container and container.end_of_options:
         options = [f"-e {variable_of(name)}={value}" for name, value in wanted.items()]
         options += ["--restart=no"] if container.restarts else []
         if old.config_file:
             inside = old.command.resolve(plain(old.files.used[old.config_file]))
-            options.append(f"-v {_copy_of(old, old.config_file)}:{inside}:ro")
+            copy = _copy_of(old, old.config_file)
+            if inside in container.sources:  # The engines refuse a second mount at one path.
+                remounts = list(traced.replacements(container.sources[inside], copy))
+            else:  # With Z, the engine gives the copy the SELinux label of the new container.
+                options.append(f"-v {copy}:{inside}:ro,Z")
         common.append(Splice(container.end_of_options, " ".join(options) + " "))
     if old.config_file:
         path, text = old.config_file, old.files.texts[old.config_file]
         ways = [list(yaml_file.changes(path, text, name, value)) for name, value in wanted.items()]
-        for at in range(2):
-            yield [*common, *(splice for way in ways for splice in way[at % len(way)])]
+        for remount, at in product(remounts, range(2)):
+            yield [*common, *remount, *(splice for way in ways for splice in way[at % len(way)])]
         return
     yield common
     flag, variable = old.flags.get(FORCE), old.variables.get(FORCE)

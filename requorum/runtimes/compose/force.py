@@ -25,10 +25,13 @@ from requorum.runtimes.compose.changes import WriteForce
 def force_changes(facts: HostFacts, service: str) -> list[Change]:
     """Return the changes that write the files. Raises ConfigError if they would not force etcd."""
     conf, launch = facts.conf, facts.conf.launch or Launch("")
-    mounts, copies = [(FORCE, "/.requorum-force")], list[Change]()
+    guard = {"type": "bind", "source": FORCE, "target": "/.requorum-force", "read_only": True}
+    mounts: list[object] = [{**guard, "bind": {"create_host_path": False}}]
+    copies: list[Change] = []
     if path := launch.config_file:
+        # With Z, Docker gives the copy the SELinux label of the new container. Compose may ignore that in the long syntax.
         mounts += [
-            (FORCE_CONFIG, posixpath.normpath(f"{target}/{path.removeprefix(source)}"))
+            f"{FORCE_CONFIG}:{posixpath.normpath(f'{target}/{path.removeprefix(source)}')}:ro,Z"
             for source, target in launch.volumes
             if f"{path}/".startswith(f"{source.rstrip('/')}/")
         ]
@@ -42,10 +45,7 @@ def force_changes(facts: HostFacts, service: str) -> list[Change]:
         "labels": {FORCE_LABEL: "true"},
         # etcd ignores the variable if it has a YAML file, but a survey recognises the forced process by it.
         "environment": {variable_of(FORCE_FLAG): "true"},
-        "volumes": [
-            {"type": "bind", "source": source, "target": target, "read_only": True, "bind": {"create_host_path": False}}
-            for source, target in mounts
-        ],
+        "volumes": mounts,
     }
     text = yaml.safe_dump({"services": {service: override}}, sort_keys=False)
     comment = "# Requorum forces a new cluster with this file for one start, and then removes it.\n"

@@ -17,6 +17,7 @@ from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.advisor import ManualStep
+from requorum.facts.compose_settings import not_applied
 from requorum.facts.containers import DOCKER, FENCE, FORCE
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.service import NOT_AT_BOOT
@@ -98,6 +99,15 @@ class Compose(Runtime):
             force_changes(facts, _source(facts).project.service)
         except ConfigError as error:
             problems.append(Problem("config-sets-force", facts.name, str(error), "Remove that setting, then rerun."))
+        return problems + self.restart_obstacles(facts)
+
+    def image_problems(self, facts: HostFacts) -> list[Problem]:
+        return list(_source(facts).image_problems)
+
+    def restart_obstacles(self, facts: HostFacts) -> list[Problem]:
+        source, problems = _source(facts), self.image_problems(facts)
+        if differences := [one for one in source.differences if not (one.may_be_repair and facts.marker)]:
+            problems.append(not_applied(facts.name, source, differences, starts=facts.api.is_healthy))
         return problems
 
     def abort_obstacles(self, facts: HostFacts) -> list[Problem]:

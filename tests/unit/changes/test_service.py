@@ -333,3 +333,22 @@ def test_simulated_forced_start_without_data_lists_no_members() -> None:
 def test_simulated_enable_starts_etcd_at_boot() -> None:
     assert EnableEtcd(HOST).after(facts(0, unit=unit(file_state="disabled"))).unit.file_state == "enabled"
     assert EnableEtcd(HOST).after(emptied(0)) == emptied(0)
+
+
+@pytest.mark.parametrize(
+    ("written", "during"),
+    [
+        ("ExecStart=podman run \\\n# why\n--pull newer etcd", "ExecStart=podman run  --pull=missing etcd"),
+        ("ExecStart=sh -c 'docker run --pull=\"always\" etcd'", "ExecStart=sh -c 'docker run --pull=missing etcd'"),
+        ("ExecStartPre=-/usr/bin/docker pull etcd\nExecStart=a", "ExecStartPre=-/bin/true etcd\nExecStart=a"),
+        ("# ExecStartPre=docker pull etcd\nExecStart=docker run --pull=never etcd", ""),
+    ],
+)
+def test_a_start_does_not_pull(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, written: str, during: str) -> None:
+    monkeypatch.setattr(service, "DROP_INS", str(tmp_path / "units"))
+    (tmp_path / "state").write_text("inactive")
+    (tmp_path / "unit").write_text(f"[Service]\n{written}\n")
+    units = "[ $1 != cat ] || exec cat unit\n[ $1 != start ] || cat units/*/*.conf > during\n"
+    assert StartEtcd(HOST, keeps_image=True).do(systemctl(tmp_path, units + STARTS.replace("{end}", "active")))
+    assert (tmp_path / "during").read_text() == (during and f"[Service]\nExecStartPre=\nExecStart=\n{during}\n")
+    assert list(tmp_path.glob("units/*")) == []

@@ -39,6 +39,8 @@ def values(conf: EtcdConfig) -> dict[str, str]:
         ("Environment=" + variables('"{}={}" '), {}),
         ("Exec=etcd --name=old\nExec=etcd" + flags(CONTINUED), {}),
         ("Entrypoint=/bin/etcd\nExec=" + flags(), {}),
+        ('Entrypoint=["etcd"' + flags(', "--{}={}"') + "]", {}),
+        ('Entrypoint=["sh", "-c", "exec \\"etcd\\" ' + flags() + '"]', {}),
         ("PodmanArgs=" + variables(" -e {}={}"), {}),
         ("EnvironmentFile=./etcd.env", {f"{FOLDER}/etcd.env": variables()}),
         ("Environment=ETCD_WAL_DIR=/old", {DROP_IN: f"[Container]\nEnvironment=\n{ENVIRONMENT}"}),
@@ -94,6 +96,38 @@ def test_what_cannot_be_known_is_refused() -> None:
         quadlet('Exec=etcd "')
     with pytest.raises(NotEtcdError):
         parsed({OWN: unit(f"ExecStart=/usr/bin/podman --root /other run {IMAGE}")})
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "Secret=tls\nExec=etcd --key-file=/run/secrets/tls",
+        "Secret=source=tls,target=/certs/key\nVolume=/etc/tls:/certs\nExec=etcd --peer-key-file=/certs/key",
+        "Secret=tls,type=mount,target=etcd.yaml\nExec=etcd --config-file=/run/secrets/etcd.yaml",
+    ],
+)
+def test_a_needed_file_in_a_secret_is_refused(lines: str) -> None:
+    with pytest.raises(ConfigError, match="comes from the Podman secret tls"):
+        quadlet(lines)
+    assert values(quadlet(f"{ENVIRONMENT}{lines.splitlines()[0]}")) == SETTINGS
+
+
+@pytest.mark.parametrize(
+    ("mount", "forced"),
+    [
+        ("-v /etc/kv/e.yaml:/c/e.yaml:ro,Z", "-v COPY:/c/e.yaml:ro,Z FORCE"),
+        ("--mount type=bind,src=/etc/kv/e.yaml,dst=/c/e.yaml", "--mount type=bind,src=COPY,dst=/c/e.yaml FORCE"),
+        ("-v %E/kv/e.yaml:/c/e.yaml", "-v COPY:/c/e.yaml FORCE"),
+        ("-v /etc/kv:/c:Z", "-v /etc/kv:/c:Z FORCE -v COPY:/c/e.yaml:ro,Z"),
+    ],
+)
+def test_the_forced_copy_of_a_file_is_mounted_once_and_relabelled(mount: str, forced: str) -> None:
+    line = f"ExecStart=/usr/bin/podman run {{}} {IMAGE} etcd --config-file /c/e.yaml"
+    conf = parsed({OWN: unit(line.format(mount)), "/etc/kv/e.yaml": "name: m1\n"})
+    assert isinstance(conf.source, UnitSource)
+    overlay = overlay_for(conf.source, conf.texts, {})
+    forced = forced.replace("COPY", "".join(overlay.copies)).replace("FORCE", "-e ETCD_FORCE_NEW_CLUSTER=true")
+    assert line.format(forced) in traced.join(overlay.drop_in, conf.texts)
 
 
 def test_ports_and_image_file() -> None:

@@ -60,14 +60,20 @@ class FakeSystemdHost:
         return {name: self.run(command) for name, command in commands.items()}
 
     def run(self, command: str, variables: Mapping[str, str] | None = None) -> Output:
+        if not (self.root / "fakes/podman").exists():  # A test must not reach this machine's own.
+            stand_in(self.root / "fakes", "podman", "exit 125")
         shell = LocalShell(stand_in(self.root / "fakes", "systemctl", _SYSTEMCTL), variables=variables or {})
         said = shell.run(self._inside(command), seconds=30)
         stdout = re.sub(r"(?m)^file=(\S*) (.*)\n", self._file_outside, said.stdout.replace(str(self.root), ""))
+        stdout = re.sub(r"(?m)(?<=^answer=)\S+", self._answer_outside, stdout)
         return Output(said.exit, stdout, said.stderr)
 
     def _file_outside(self, line: re.Match[str]) -> str:
         self.printed.append(line[2])
         return printed_files({line[2]: base64.b64decode(line[1]).replace(bytes(self.root), b"")})
+
+    def _answer_outside(self, content: re.Match[str]) -> str:
+        return base64.b64encode(base64.b64decode(content[0]).replace(bytes(self.root), b"")).decode()
 
     def _inside(self, text: str) -> str:
         return _TOP.sub(f"{self.root}/", text)

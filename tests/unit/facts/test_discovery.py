@@ -48,7 +48,7 @@ def test_every_layout_is_discovered_in_one_round_trip(host: FakeSystemdHost, lay
     conf = found_on(host).conf
     assert conf is not None
     assert (conf.path, conf.texts, conf.settings) == (main, parsed(texts).texts, parsed(texts).settings)
-    assert host.round_trips == 1
+    assert host.round_trips == 1 + layout.startswith("docker")  # The engine is asked about the image.
 
 
 def test_path_that_is_assembled_from_variables_takes_a_second_round_trip(host: FakeSystemdHost) -> None:

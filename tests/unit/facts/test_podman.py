@@ -15,7 +15,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> FakeSystemdHost:
     return FakeSystemdHost(tmp_path_factory.mktemp("host"))
 
 
-def test_quadlet_files_are_read_in_one_round_trip(host: FakeSystemdHost) -> None:
+def test_quadlet_files_are_read_without_further_round_trips(host: FakeSystemdHost) -> None:
     written = {
         QUADLET: f"[Container]\nImage={IMAGE}\nVolume=data.volume:/var/lib/etcd\n{ENVIRONMENT}",
         DROP_IN: "[Container]\nEnvironment=ETCD_NAME=m7\n",
@@ -24,9 +24,11 @@ def test_quadlet_files_are_read_in_one_round_trip(host: FakeSystemdHost) -> None
     host.write(
         {**written, GENERATED: f"[Unit]\nSourcePath={QUADLET}\n" + unit(f"ExecStart=/usr/bin/podman run {IMAGE}")}
     )
+    host.write({f"{VOLUMES}/v/_data/member": ""})
     conf = found_on(host).conf
     assert conf is not None
-    assert (conf.texts, conf.name, conf.data_dir, host.round_trips) == (written, "m7", f"{VOLUMES}/v/_data", 1)
+    assert (conf.texts, conf.name, conf.data_dir) == (written, "m7", f"{VOLUMES}/v/_data")
+    assert host.round_trips == 3  # Podman is asked about the volume and the image.
 
 
 def test_unit_that_runs_podman_as_a_user_is_refused(host: FakeSystemdHost) -> None:

@@ -9,10 +9,11 @@ import pytest
 from requorum import operations
 from requorum.diagnosis.health import boot_state_note
 from requorum.diagnosis.keep_stopped import stays_stopped
-from requorum.etcd.config.compose.project import Project
-from requorum.etcd.config.compose.rendered import Rendered
+from requorum.etcd.config.compose.project import Difference, Project
+from requorum.etcd.config.compose.rendered import Mount, Rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.facts.host import HostFacts
+from requorum.runtimes.compose.force import force_changes
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import data, emptied, facts
 
@@ -71,3 +72,16 @@ def test_a_planned_forced_start_ends_without_the_fence_and_the_force() -> None:
         found = change.after(found)
         states.append((found.unit.fenced, found.unit.forced, found.forced))
     assert states == [(True, False, False), (True, False, False), (True, True, False), (False, False, True)]
+
+
+def test_a_container_that_differs_from_its_files_is_not_re_created() -> None:
+    found = host("Engine=up")
+    source = replace(SOURCE, differences=(Difference("`user` from 1000 to 0"),))
+    found = replace(found, conf=source.parse(found.conf.texts))
+    assert [problem.code for problem in found.advisor.obstacles(found)] == ["settings-not-applied"]
+
+
+def test_docker_relabels_the_forced_copy_of_a_configuration_file() -> None:
+    source = replace(SOURCE, rendered=replace(SOURCE.rendered, mounts=(Mount("/e.yaml", "/srv/e.yaml"),)))
+    conf = source.parse({FILE: "services: {etcd: {command: etcd --config-file /e.yaml}}", "/srv/e.yaml": "name: a\n"})
+    assert "etcd.yaml:/e.yaml:ro,Z" in force_changes(replace(host(""), conf=conf), "etcd")[-1].describe()

@@ -93,3 +93,11 @@ def test_no_copy_is_made_of_a_file_that_has_changed(tmp_path: Path) -> None:
     with pytest.raises(ChangeFailedError, match="has changed since it was read"):
         copy_of(original, "name: a\nforce-new-cluster: false\n").do(LocalShell())
     assert list((tmp_path / "copies").iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "codes"), [("docker pull etcd", ["image-pulled-at-start"]), ("# docker pull etcd", [])]
+)
+def test_a_pull_in_a_script_is_an_obstacle(line: str, codes: list[str]) -> None:
+    host = host_with({OWN: unit("ExecStart=/opt/kv.sh"), "/opt/kv.sh": f"#!/bin/sh\n{line}\nexec docker run {IMAGE}\n"})
+    assert [problem.code for problem in runtime_of(host).obstacles(host)] == codes

@@ -5,6 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from requorum.etcd.config.model import Port
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,3 +54,18 @@ class Created:
     """A container's bind mounts and volumes, as pairs of host path and container path."""
     image_id: str = ""
     """Docker's ID of the image; empty if it is unknown."""
+    volume_names: tuple[tuple[str, str], ...] = ()
+    """The container path and the name of each volume among `mounts`."""
+    user: str = ""
+    ports: tuple[Port, ...] = ()
+    hosts: tuple[tuple[str, str], ...] = ()
+    """The pairs of name and address that were added to its /etc/hosts."""
+
+
+class Difference(NamedTuple):
+    """Something that re-creating a container would change."""
+
+    text: str
+    """A phrase that completes "would change". It contains no secret."""
+    may_be_repair: bool = False
+    """An unfinished repair may have made this edit."""

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, Port, parse_hosts
+from requorum.etcd.config.volumes import Volume, directory_of
 
 
 class Mount(NamedTuple):
@@ -45,15 +46,15 @@ class Rendered:
     environment: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
 
-def parse(output: str, project: Project, docker_root: str) -> Rendered:
-    """Parse the output of `docker compose config --format json`. Raises ConfigError."""
+def parse(output: str, project: Project, volumes: Mapping[str, Volume]) -> Rendered:
+    """Parse the output of `docker compose config --format json`, given what Docker reports about volumes. Raises ConfigError."""
     try:
-        return _service(json.loads(output.replace("$$", "$")), project, docker_root)
+        return _service(json.loads(output.replace("$$", "$")), project, volumes)
     except (ValueError, KeyError, TypeError, AttributeError):
         raise ConfigError(f"`docker compose config` did not describe the service {project.service} in JSON.") from None
 
 
-def _service(whole: dict[str, Any], project: Project, root: str) -> Rendered:
+def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volume]) -> Rendered:
     service, name = whole["services"][project.service], f"{project.name}-{project.service}"
     mode, hosts = service.get("network_mode", "bridge"), service.get("extra_hosts") or ()
     networks = [(whole.get("networks") or {}).get(one) or {} for one in service.get("networks") or ()]
@@ -66,7 +67,7 @@ def _service(whole: dict[str, Any], project: Project, root: str) -> Rendered:
         user=service.get("user", ""),
         directory=service.get("working_dir", ""),
         hostname=service.get("hostname", ""),
-        mounts=tuple(_mounts(service, whole, root)),
+        mounts=tuple(_mounts(service, whole, volumes)),
         has_volumes_from=bool(service.get("volumes_from")),
         ports=tuple(
             Port(one.get("host_ip", ""), int(one["published"]), int(one["target"]))
@@ -81,17 +82,16 @@ def _service(whole: dict[str, Any], project: Project, root: str) -> Rendered:
     )
 
 
-def _mounts(service: dict[str, Any], whole: dict[str, Any], root: str) -> Iterator[Mount]:
+def _mounts(service: dict[str, Any], whole: dict[str, Any], volumes: Mapping[str, Volume]) -> Iterator[Mount]:
     for one in service.get("volumes") or ():
         target = posixpath.normpath(one["target"])
         if one["type"] == "bind":
             yield Mount(target, posixpath.normpath(one["source"]))
         elif one["type"] == "volume" and one.get("source"):
             volume = whole["volumes"][one["source"]]
-            mount_point, options = f"{root}/volumes/{volume['name']}/_data", volume.get("driver_opts") or {}
-            source = mount_point if volume.get("driver", "local") == "local" else ""
-            if "device" in options:  # Docker mounts it only while a container runs.
-                source = options["device"] if {"bind", "rbind"} & set(options.get("o", "").split(",")) else ""
+            source, exists = volumes.get(volume["name"], Volume(""))
+            if not exists:  # The options in the file count only when Compose creates the volume.
+                source = directory_of(source, volume.get("driver", "local"), volume.get("driver_opts") or {})
             subpath = (one.get("volume") or {}).get("subpath", "")
             yield Mount(target, source and posixpath.normpath(f"{source}/{subpath}"), volume["name"])
         else:

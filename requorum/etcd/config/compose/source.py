@@ -12,7 +12,7 @@ from typing import Literal
 
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
-from requorum.etcd.config.compose.project import Created, Project
+from requorum.etcd.config.compose.project import Created, Difference, Project
 from requorum.etcd.config.compose.rendered import Rendered
 from requorum.etcd.config.compose.services import Services
 from requorum.etcd.config.model import (
@@ -29,9 +29,11 @@ from requorum.etcd.config.model import (
 from requorum.etcd.config.resolve import Start, follow
 from requorum.etcd.config.traced import UNKNOWN, Splice, Traced, given, plain
 from requorum.etcd.config.unit_edit import splices_for
+from requorum.etcd.config.volumes import Volume
 from requorum.etcd.versions import capabilities
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.problems import Problem
 
 _ANONYMOUS = re.compile(r"/volumes/[0-9a-f]{64}/_data$")
 _IDENTITY = ("name", "data-dir", *URL_SETTINGS)
@@ -55,6 +57,12 @@ class ComposeSource:
     """The home directory of the user who runs Compose."""
     version: str = field(default="", compare=False)
     """etcd's version; empty if it is unknown."""
+    named_volumes: Mapping[str, Volume] = field(default_factory=dict, kw_only=True, compare=False)
+    """What Docker has reported about the service's named volumes."""
+    image_problems: tuple[Problem, ...] = field(default=(), kw_only=True, compare=False)
+    """Set by discovery: why the next container would have another image than the existing one."""
+    differences: tuple[Difference, ...] = field(default=(), kw_only=True, compare=False)
+    """Set by discovery: what else would differ between the two."""
     confirmed: str = field(default="", kw_only=True, compare=False, repr=False)
     """The checksum of the files from which Compose made `rendered`."""
     used: tuple[str, ...] = field(default=(), kw_only=True)
@@ -137,12 +145,16 @@ class ComposeSource:
 
     def confirm(self, texts: Mapping[str, str]) -> None:
         """Raise ConfigError unless the settings in these files are those that Compose has reported."""
-        own, theirs = self._resolve(Files(texts))[1].values, self.start_of(self.rendered, texts).values
+        own, theirs = self.resolve(texts).values, self.start_of(self.rendered, texts).values
         if differing := [name for name in own | theirs if own.get(name, "") != theirs.get(name, "")]:
             raise ConfigError(
                 f"Compose reports another value of {', '.join(map(self.spell, differing))} than Requorum finds in "
                 f"{', '.join(self.paths)}. Write the value itself in the service's `command` or `environment`."
             )
+
+    def resolve(self, texts: Mapping[str, str]) -> Start:
+        """Return how etcd starts according to these files. Raises ConfigError."""
+        return self._resolve(Files(texts))[1]
 
     def start_of(self, described: Rendered | Created, texts: Mapping[str, str]) -> Start:
         """Return how etcd starts according to Compose, or in an existing container. Raises ConfigError."""
