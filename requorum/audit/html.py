@@ -5,12 +5,13 @@ The page is one file with no scripts and no network access. The same journal alw
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable
 from itertools import groupby
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from requorum.audit import text, times
 from requorum.audit.conclusion import conclude, rerun_command
@@ -29,6 +30,8 @@ from requorum.audit.overview import absence, key_facts
 from requorum.audit.recovery import recovery_of
 from requorum.audit.timeline import timeline_of
 
+_CODE = re.compile(r"(?<=^  )(.+)|(?<!`)`([^`\n]+)`(?!`)", re.MULTILINE)
+"""An indented line, which is a command and keeps any backticks, or a phrase in backticks."""
 _EVENT_KINDS = {
     CommandReport: "commands",
     ChangeReport: "change",
@@ -69,6 +72,7 @@ def _environment() -> Environment:
     )
     environment.filters.update(
         visible=text.visible,
+        prose=_prose,
         excerpt=text.excerpt,
         shorten=text.shorten,
         command_title=text.command_title,
@@ -89,6 +93,12 @@ def _environment() -> Environment:
 def _finalize(value: object) -> object:
     """Apply `visible` to every value that a template prints, so that no template can forget it."""
     return text.visible(value) if isinstance(value, str) and not isinstance(value, Markup) else value
+
+
+def _prose(message: str) -> Markup:
+    """Escape a message, and show its commands and names as code."""
+    escaped = str(escape(text.visible(message)))
+    return Markup(_CODE.sub(lambda found: f"<code>{found[1] or found[2]}</code>", escaped))
 
 
 def _group_events(events: Iterable[Event]) -> list[tuple[str, list[Event]]]:

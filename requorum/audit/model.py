@@ -24,7 +24,7 @@ from requorum.audit.records import (
     StepOutcome,
     VerdictGiven,
 )
-from requorum.audit.terms import RECOVERY, REPAIR, RESTORE, Terms
+from requorum.audit.terms import RECOVERY, REPAIR, REPLAY, RESTORE, Terms
 from requorum.audit.text import title_of
 from requorum.audit.times import between
 
@@ -286,7 +286,8 @@ class Report:
     @property
     def terms(self) -> Terms:
         """The words for the procedure after which the run is named."""
-        terms = RESTORE if self.is_restore else REPAIR if any(one.is_alone for one in self.repairs) else RECOVERY
+        restore = REPLAY if self.snapshot and self.snapshot.to_revision else RESTORE
+        terms = restore if self.is_restore else REPAIR if any(one.is_alone for one in self.repairs) else RECOVERY
         return terms.rolled_back() if self.run and self.run.mode == "abort" else terms
 
     @property

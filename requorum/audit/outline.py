@@ -5,7 +5,7 @@ The meaning of a step comes from its ID and from the results of its phases and c
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.audit.conclusion import INTERRUPTED
@@ -28,9 +28,12 @@ class Meaning:
     """The step may act on several hosts at once, and applies to each host that it changes."""
     disarms: bool = False
     """The step disarms an alarm that blocks writes."""
+    unverified: MemberState | None = None
+    """The state in place of `after` if the step had no postcondition, because there was no quorum to wait for."""
 
 
 FORCE, JOIN = "test_force_new_cluster", "test_join"
+CERTIFICATES = "test_replace_certificates"
 
 MEANINGS = {
     FORCE: Meaning("force", "forced", changes_members=True),
@@ -41,6 +44,9 @@ MEANINGS = {
     "test_remove_failed": Meaning("remove members", changes_members=True),
     "test_remove_while_voting": Meaning("remove members", changes_members=True),
     "test_start_members": Meaning("start", "serving", on_all=True),
+    "test_start_before_restarts": Meaning("start", "started", on_all=True),
+    "test_start_full_member": Meaning("start", "serving"),
+    CERTIFICATES: Meaning("certificates"),
     "test_disarm_corrupt": Meaning("disarm", disarms=True),
     "test_disarm_nospace": Meaning("disarm", disarms=True),
     "test_fence": Meaning("fence", "fenced", on_all=True),
@@ -52,8 +58,14 @@ MEANINGS = {
     "test_save_present_data": Meaning("snapshot"),
     "test_save_snapshot": Meaning("snapshot"),
     "test_stop_survivor": Meaning("stop", "stopped"),
+    "test_stop_failing_survivor": Meaning("stop", "stopped"),
     "test_restart_without_force": Meaning("restart", "serving", "restarting"),
     "test_restart_survivor": Meaning("restart", "serving", "restarting"),
+    "test_restart_with_certificates": Meaning("restart", "serving", "restarting", unverified="started"),
+    "test_restart_forced_member": Meaning("restart", "serving", "restarting"),
+    "test_raise_quota": Meaning("restart", "serving", "restarting"),
+    "test_raise_full_member_quota": Meaning("restart", "serving", "restarting"),
+    "test_remove_member_probe": Meaning("restart", "serving", "restarting"),
     "test_bump_revision": Meaning("bump", "serving", "restarting"),
     "test_move_data_aside": Meaning("move data"),
     "test_peer_urls": Meaning("peer URLs", changes_members=True),
@@ -86,7 +98,9 @@ def outline_of(report: Report) -> RunOutline:
     run, verdict = report.run, report.verdicts[0] if report.verdicts else None
     final = {name for name, meaning in MEANINGS.items() if meaning.changes_members}
     final |= {name for repair in report.repairs for name in repair.no_return_steps}
-    crossings = sorted(crossing for step in report.steps if (crossing := _crossing(step, final)))
+    states = tuple(sorted(_states(report), key=lambda change: change.at))
+    crossings = [crossing for step in report.steps if (crossing := _crossing(step, final))]
+    crossings = sorted([*crossings, *_certificate_crossings(report, states)])
     passed = [crossing for crossing in crossings if crossing[1] == "passed"]
     at, no_return, step_name = next(iter(passed or crossings), _NO_CROSSING)
     writes = sorted(
@@ -116,7 +130,7 @@ def outline_of(report: Report) -> RunOutline:
         no_return=no_return,
         no_return_at=at,
         no_return_step=step_name,
-        states=tuple(sorted(_states(report), key=lambda change: change.at)),
+        states=states,
         actions=tuple(_actions(report)),
         alarm_until=_alarm_until(report) if verdict and verdict.record.has_alarm else "",
     )
@@ -148,11 +162,35 @@ def _crossing(step: StepReport, final: set[str]) -> tuple[str, NoReturn, str] | 
     return changes[0].began, "passed" if is_certain else "possible", step.name
 
 
-def _steps_by_host(report: Report) -> Iterator[StepReport]:
-    """Yield the steps. One that acts on all hosts at once is repeated for each host that it changed."""
+def _certificate_crossings(report: Report, states: Sequence[StateChange]) -> Iterator[tuple[str, NoReturn, str]]:
+    """Yield when a member was seen serving with new certificates, and when it ran with them and so may have served."""
+    needs_force = report.verdict is not None and report.verdict.verdict == "lost"
+    begun = sorted((step for step in report.steps if step.began), key=lambda step: step.began)
+    for step in begun if report.run and report.run.mode == "recovery" else ():
+        if function_of(step.id) != CERTIFICATES or not (step.effective_changes or step.outcome == "passed"):
+            continue
+        installed, own = step.ended or report.last, [one for one in states if one.host == step.host]
+        moments = [(installed, one.state, step) for one in own if one.at <= installed][-1:]
+        for one in own:
+            if one.at > installed:
+                moments.append((one.at, one.state, next((s for s in reversed(begun) if s.began < one.at), step)))
+        for at, state, during in moments:
+            if state == "serving" and step.outcome == "passed":
+                yield at, "passed", during.name
+            elif state not in ("stopped", "fenced") and not needs_force:
+                yield at, "possible", during.name
+
+
+def _steps_by_host(report: Report, *, with_verified: bool = False) -> Iterator[StepReport]:
+    """Yield the steps. One that acts on all hosts at once is repeated for each host that it changed.
+
+    With `with_verified`, a step that leaves its members serving is also repeated for those that needed no change.
+    """
     for step in report.steps:
         meaning = MEANINGS.get(function_of(step.id))
-        hosts = dict.fromkeys(change.host for change in step.effective_changes) if meaning and meaning.on_all else {}
+        is_verified = with_verified and meaning and meaning.after == "serving" and step.outcome == "passed"
+        changes = step.changes if is_verified else step.effective_changes
+        hosts = dict.fromkeys(change.host for change in changes) if meaning and meaning.on_all else {}
         yield from (replace(step, host=host) for host in hosts or (step.host,))
 
 
@@ -164,7 +202,7 @@ def _states(report: Report) -> Iterator[StateChange]:
                 survey.at, survey.record.host, survey.record.state if survey.record.reached else "unreachable"
             )
     if report.run and report.run.mode in ("recovery", "abort"):
-        for step in _steps_by_host(report):
+        for step in _steps_by_host(report, with_verified=True):
             if step.host in members:
                 yield from _states_of_step(step, report.last)
         for host in members if report.ended else ():
@@ -179,7 +217,12 @@ def _states_of_step(step: StepReport, last: str) -> Iterator[StateChange]:
     if meaning.during and changes:
         yield StateChange(changes[0].began, step.host, meaning.during)
     if step.outcome == "passed":
-        yield StateChange(action.ended if action and action.ended else step.ended, step.host, meaning.after)
+        acted = action.ended if action and action.ended else step.ended
+        if not meaning.unverified:
+            yield StateChange(acted, step.host, meaning.after)
+        else:
+            is_verified = any(phase.kind == "postcondition" for phase in step.phases)
+            yield StateChange(step.ended, step.host, meaning.after if is_verified else meaning.unverified)
     elif step.effect is Effect.ROLLED_BACK:
         yield StateChange(step.ended or last, step.host, "stopped")
     elif changes:

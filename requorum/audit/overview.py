@@ -148,7 +148,7 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if crossing.state == "passed":
         yield Fact(label, "Passed", where if crossing.at else f"{report.terms.passed} No journal here shows when.")
     elif crossing.state == "possible":
-        yield Fact(label, "May have been passed", f"{where} That step did not succeed; the next run will find out.")
+        yield Fact(label, "May have been passed", f"{where} Its effect was not verified; the next run will find out.")
     elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
         yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
     elif _acts(report, recovery):
@@ -181,7 +181,7 @@ def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
         more = " in this run" if len(recovery.runs) > 1 else ""
         yield Fact("Backups", f"{len(report.backups)} verified{more}", report.terms.backups, "#backups")
     elif report.terms.backups:
-        return  # old data is moved aside, not copied
+        return  # a restore onto empty hosts has nothing to copy
     elif report.effective_changes and len(recovery.runs) > 1:
         yield Fact("Backups", "see the earlier runs", link="#runs")
     elif report.effective_changes and not report.terms.is_rollback:

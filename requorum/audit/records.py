@@ -22,6 +22,7 @@ MemberState = Literal[
     "forced",
     "joining",
     "restarting",
+    "started",
     "restored",
     "unreachable",
     "unknown",

@@ -155,7 +155,7 @@ def _crossing(runs: Sequence[RunOutline]) -> Crossing:
             return Crossing("passed")
         if run.found_past_no_return:
             return replace(found, state="passed")
-        if run.found_past_no_return is False:
+        if run.found_past_no_return is False or run.result == "aborted":
             found = Crossing()
         if run.no_return:
             found = Crossing(run.no_return, run.run, run.no_return_at, run.no_return_step)

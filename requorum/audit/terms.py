@@ -17,7 +17,7 @@ class Terms:
     passed: str = "The member list has changed."
     not_passed: str = "The member list was not changed."
     backups: str = ""
-    """What the backups cover, if the procedure makes no copy of the data."""
+    """What the backups cover, if the procedure replaces the data."""
     confirmed: str = "recovery"
     """What the operator is asked to confirm."""
     is_rollback: bool = False
@@ -36,6 +36,7 @@ RESTORE = Terms(
     not_passed="The restored cluster was not started.",
     backups="Of the configuration. Old data is moved aside, not copied.",
 )
+REPLAY = replace(RESTORE, backups="Any old data is backed up before it is moved aside.")
 REPAIR = Terms(
     "repair",
     "REPAIRED",

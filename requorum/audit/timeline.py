@@ -33,6 +33,7 @@ STATES = {
     "forced": "forced",
     "joining": "joining",
     "restarting": "restarting",
+    "started": "started",
     "restored": "rolled back",
     "unreachable": "unreachable",
     "unknown": "state unknown",
@@ -238,10 +239,12 @@ def _writes(axis: Axis, runs: list[RunOutline], recovery: Recovery) -> list[Bar]
 
 def _pauses(run: RunOutline) -> Iterator[tuple[str, str]]:
     """Yield the restarts during which the other members were too few for a quorum."""
-    states = {}
+    states: dict[str, str] = {}
     for index, change in enumerate(run.states):
+        # With faulty certificates, members vote although they cannot be queried.
+        voting = ("serving", "started", "not-serving") if states.get(change.host) == "not-serving" else ("serving",)
         states[change.host] = change.state
-        if change.state == "restarting" and list(states.values()).count("serving") < 2:
+        if change.state == "restarting" and sum(state in voting for state in states.values()) < 2:
             yield change.at, next((one.at for one in run.states[index + 1 :] if one.host == change.host), run.last)
 
 

@@ -102,3 +102,17 @@ def test_each_member_shows_the_steps_that_ran_on_all_hosts(tmp_path: Path) -> No
 @pytest.mark.parametrize(("state", "value"), [("stopped", "at least 29 s"), ("serving", "at least 14 s")])
 def test_a_healthy_cluster_has_quorum_until_it_is_fenced(tmp_path: Path, state: MemberState, value: str) -> None:
     assert facts(restored(tmp_path, (state,) * 3))["Time without quorum"].value == value
+
+
+@pytest.mark.parametrize(("to_revision", "words"), [("", "not copied"), ("latest", "is backed up")])
+def test_only_a_plain_restore_makes_no_copy(tmp_path: Path, to_revision: str, words: str) -> None:
+    report = write_run(tmp_path, FIRST, survey(verdict="restore"), [(0, replace(SNAPSHOT, to_revision=to_revision))])
+    assert words in report.terms.backups
+
+
+def test_manual_tasks_show_code_and_stay_text(tmp_path: Path) -> None:
+    ended = Ended(
+        "recovered", 0, "restore", "", THREE, (), "", "", by_hand=("Set `<b>\u202e` or ` <i>:\n  kill `pidof x`",)
+    )
+    page = render_page(write_run(tmp_path, FIRST, survey(), [(1, ended)]))
+    assert "Set <code>&lt;b&gt;⟨U+202E⟩</code> or ` &lt;i&gt;:\n  <code>kill `pidof x`</code>" in page

@@ -12,7 +12,7 @@ import pytest
 from requorum.audit.html import render_page
 from requorum.audit.model import Report
 from requorum.audit.outline import MEANINGS
-from requorum.audit.records import Mode, VerdictGiven
+from requorum.audit.records import ChangeEnded, MemberState, Mode, PhaseBegan, VerdictGiven
 from requorum.audit.recovery import recovery_of
 from requorum.audit.timeline import Timeline, timeline_of
 from requorum.engine import earlier_runs
@@ -76,6 +76,44 @@ def test_a_quorum_accepts_no_writes_until_its_alarm_is_disarmed(tmp_path: Path, 
 def test_a_stopped_member_serves_once_it_is_started(tmp_path: Path) -> None:
     report = write_run(tmp_path, FIRST, survey(LOST, "restartable"), step("test_start_members", through=1))
     assert states(report)[1:3] == [["not-serving"], ["stopped", "serving"]]
+
+
+@pytest.mark.parametrize(("last", "crossing"), [("serving", "passed"), ("started", "possible")])
+def test_a_restart_with_new_certificates_is_drawn(tmp_path: Path, last: str, crossing: str) -> None:
+    restart = step("test_restart_with_certificates", 2)
+    if last == "serving":
+        restart.insert(-1, (1, PhaseBegan(restart[0][1].step, restart[0][1].host, "postcondition", "any words")))
+    found = survey(("serving", "serving", "not-serving"), "degraded")
+    report = write_run(tmp_path, FIRST, found, step("test_replace_certificates", 2), restart)
+    assert states(report) == [["writable"], ["serving"], ["serving"], ["not-serving", "restarting", last]]
+    assert recovery_of(report).no_return.state == crossing
+
+
+def test_a_member_that_rereads_its_certificates_passes_the_point_of_no_return(tmp_path: Path) -> None:
+    held = [
+        (s, replace(one, result="held") if isinstance(one, ChangeEnded) else one)
+        for s, one in step("test_start_members", through=1)
+    ]
+    found = survey(("not-serving",) * 3, "restartable")
+    report = write_run(tmp_path, FIRST, found, step("test_replace_certificates", 1), held)
+    assert states(report)[2] == ["not-serving", "serving"]
+    assert picture(report).no_return == picture(report).lanes[2].states[1].left
+
+
+@pytest.mark.parametrize(
+    ("state", "verdict", "crossing"),
+    [
+        ("stopped", "restartable", ""),
+        ("not-serving", "lost", ""),
+        ("not-serving", "restartable", "possible"),
+        ("serving", "degraded", "passed"),
+    ],
+)
+def test_new_certificates_are_final_only_if_etcd_can_serve(
+    tmp_path: Path, state: MemberState, verdict: str, crossing: str
+) -> None:
+    report = write_run(tmp_path, FIRST, survey((state,) * 3, verdict), step("test_replace_certificates"))
+    assert recovery_of(report).no_return.state == crossing
 
 
 def test_a_killed_step_leaves_its_member_unknown(tmp_path: Path) -> None:
