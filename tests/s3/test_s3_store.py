@@ -22,6 +22,9 @@ from requorum.engine.snapshots.search import search_bucket
 from requorum.engine.snapshots.stored import copy_from_backup
 from requorum.parsing.location import S3Url
 from tests.unit.engine.backups.test_store import codes, inventory
+from tests.unit.engine.backups.test_take import World, world
+
+__all__ = ["world"]
 
 UPLOADER = """
 import sys
@@ -134,6 +137,27 @@ def test_backups_need_no_right_to_delete(s3_url: S3Url, monkeypatch: pytest.Monk
     last = save(s3_url)
     assert open_folder(s3_url).names() == [one.location.name for one in (old, new, last)]
     assert old.damage() == []
+
+
+@pytest.mark.parametrize(("number", "count"), [(errno.EACCES, 1), (None, 3)])
+def test_an_unreadable_manifest_stops_no_backup(
+    s3_url: S3Url, world: World, monkeypatch: pytest.MonkeyPatch, capsys, number: int | None, count: int
+) -> None:
+    """The backups before it stay, and `--keep` still removes those after it."""
+    for _ in range(count):
+        assert world.back_up("--to", str(s3_url)) == 0
+    kept, call = open_folder(s3_url).names()[:2], S3Client.call
+    manifest = s3_url / kept[-1] / MANIFEST
+
+    def fake_failure(self: S3Client, operation: str, url: S3Url, *args: object, **kwargs: object) -> object:
+        if (operation, url) == ("get_object", manifest):
+            raise StoreError(url, "its key is disabled", "", number)
+        return call(self, operation, url, *args, **kwargs)
+
+    monkeypatch.setattr(S3Client, "call", fake_failure)
+    assert world.back_up("--to", str(s3_url), "--keep", "1") == 0
+    assert f"{manifest} cannot be read: its key is disabled" in " ".join(capsys.readouterr().err.split())
+    assert owners(s3_url) == {*(s3_url / name for name in kept), open_backups(s3_url, "prod").backups()[0].location}
 
 
 def test_only_damage_is_reported_as_damage(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:

@@ -68,9 +68,15 @@ class Pruned:
     """Why each of the others stays."""
 
 
-def prune(store: Store, new: Backup, keep: int) -> Pruned:
-    """Remove the backups before the newest `keep`, of which `new` is the first. Raises OSError."""
-    older = [one for one in store.backups() if one.manifest.taken_at < new.manifest.taken_at]
+def prune(store: Store, new: Backup, keep: int, unread: dict[str, StoreError] | None = None) -> Pruned:
+    """Remove the backups before the newest `keep`, of which `new` is the first. Raises OSError.
+
+    `unread` is as for `Store.backups`. Such a manifest may have the only record of a restore or a revision bump, so the
+    backups before it stay.
+    """
+    unread = {} if unread is None else unread
+    listed = store.backups(unread=unread)
+    older = [one for one in listed if max(unread, default="") < one.location.name < new.location.name]
     own_ids = {new.manifest.cluster_id, *new.manifest.predecessors}
     kept, pruned = [new], Pruned()
     checked: dict[Location, bool] = {}

@@ -29,6 +29,7 @@ from requorum.engine.backups.hosts import open_remotes, survey_hosts, workspace
 from requorum.engine.backups.lineage import find_bumps, find_predecessors
 from requorum.engine.backups.staging import Staging
 from requorum.engine.backups.store import Pruned, open_backups, prune
+from requorum.engine.backups.stores.base import StoreError
 from requorum.engine.backups.verification import read_saved_snapshot, verify_v2
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
@@ -76,7 +77,8 @@ def take_backup(
     """
     store = open_backups(location, inventory.cluster)
     with store.locked():
-        earlier = store.backups()
+        unread: dict[str, StoreError] = {}
+        earlier = store.backups(unread=unread)
         with store.begin() as new, closing(Staging(new, recipients)) as staging, ExitStack() as cleanup:
             job = _Job(inventory, staging, cleanup)
             outcome = Outcome(staging.publish(job.run(new.taken_at, earlier)), job.warnings, job.failures)
@@ -89,11 +91,18 @@ def take_backup(
             )
         if keep is not None and not outcome.failures:
             try:
-                outcome.pruned = prune(store, outcome.backup, keep)
+                outcome.pruned = prune(store, outcome.backup, keep, unread)
                 outcome.warnings += outcome.pruned.warnings
             except OSError as error:
                 reason = f"{error.filename}: {error.strerror}. {getattr(error, 'advice', '')}"
                 outcome.failures.append(f"An older backup could not be removed: {reason.strip()}")
+    if unread:
+        newest = unread[max(unread)]
+        others = f" It is the newest of {len(unread)} unreadable manifests." if len(unread) > 1 else ""
+        outcome.warnings.append(
+            f"{newest.filename} cannot be read: {newest.strerror}.{others} "
+            "Until that backup is readable or deleted, `--keep` removes neither it nor any older one."
+        )
     return outcome
 
 

@@ -87,8 +87,12 @@ class Store(ABC):
     cluster: str
 
     @abstractmethod
-    def backups(self, limit: int | None = None) -> list[Backup]:
-        """Return the backups, or the newest `limit`, newest first. Renamed and unfinished ones are left out."""
+    def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
+        """Return the backups, or the newest `limit`, newest first. Renamed and unfinished ones are left out.
+
+        So is one whose manifest a server does not deliver. With `unread`, its name and the error are added there.
+        Otherwise the error is raised if that backup may be the newest, so that a failing server does not look empty.
+        """
 
     @abstractmethod
     def locked(self) -> AbstractContextManager[None]:

@@ -20,7 +20,7 @@ from requorum.audit.backup_dir import (
     is_backup_name,
     list_backups,
 )
-from requorum.engine.backups.stores.base import NewBackup, Store, Write
+from requorum.engine.backups.stores.base import NewBackup, Store, StoreError, Write
 from requorum.engine.lock import Lock
 from requorum.remote.atomic_file import atomic_file
 
@@ -32,7 +32,7 @@ class DirectoryStore(Store):
     location: Path
     cluster: str
 
-    def backups(self, limit: int | None = None) -> list[Backup]:
+    def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
         return list_backups(self.location, self.cluster)[:limit]
 
     @contextmanager

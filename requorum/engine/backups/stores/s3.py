@@ -71,17 +71,18 @@ class S3Store(Store):
         self.location, self.cluster, self._client = location, cluster, client
         self._root = S3Folder(location, client)
 
-    def backups(self, limit: int | None = None) -> list[Backup]:
+    def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
         names = self._list("")
         found: list[Backup] = []
-        denials: list[StoreError] = []
+        errors = {} if unread is None else unread
         with ThreadPoolExecutor(_PARALLEL_READS) as pool:
             while names and len(found) != limit:
                 count = len(names) if limit is None else limit - len(found)
-                found += filter(None, pool.map(lambda name: self._read(name, denials), names[:count]))
+                found += filter(None, pool.map(lambda name: self._read(name, errors), names[:count]))
                 del names[:count]
-        if denials and not found:
-            raise denials[0]
+        for name in sorted(errors, reverse=True) if unread is None else ():
+            if not found or (name > found[0].location.name and errors[name].errno != errno.EACCES):
+                raise errors[name]
         return found
 
     @contextmanager
@@ -123,16 +124,14 @@ class S3Store(Store):
         names = (one.removesuffix(suffix) for one in self._root.names() if one.endswith(suffix))
         return sorted((name for name in names if is_backup_name(name, self.cluster)), reverse=True)
 
-    def _read(self, name: str, denials: list[StoreError]) -> Backup | None:
-        """Return None if a prefix is no readable backup. A failing server must not look like an empty one."""
+    def _read(self, name: str, errors: dict[str, StoreError]) -> Backup | None:
+        """Return None if a prefix is no readable backup. A failure of the server is added to `errors`."""
         try:
             backup = read_backup(self._folder(name))
         except BackupError as error:
             cause = error.__cause__
             if isinstance(cause, StoreError) and cause.errno not in (errno.ENOENT, errno.ENODATA):
-                if cause.errno != errno.EACCES:
-                    raise cause from None
-                denials.append(cause)
+                errors[name] = cause
             return None
         return backup if directory_name(backup.manifest.cluster, backup.manifest.taken_at) == name else None
 

@@ -1,6 +1,7 @@
 """Requests to an S3 bucket, through boto3.
 
-Every failure becomes a StoreError in our own words. The texts of boto3 and of servers may contain credentials.
+Every failure becomes a StoreError in our own words. The texts of boto3 may contain credentials, and are never shown.
+A server's message is quoted without them.
 """
 
 from __future__ import annotations
@@ -17,9 +18,13 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
+from urllib.parse import quote, urlsplit
 
+from requorum.audit.text import first_line
 from requorum.engine.backups.stores.base import StoreError
 from requorum.parsing.location import S3Url
+from requorum.parsing.urls import HIDDEN
+from requorum.remote.redact import redact
 
 
 class Limits(NamedTuple):
@@ -33,6 +38,16 @@ QUICK, NORMAL, TRANSFER = Limits(3, 1), Limits(8, 3), Limits(60, 4)
 
 _CREDENTIALS = "Check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profile that AWS_PROFILE names."
 _ENDPOINT = "Check the network, the S3 server, and AWS_ENDPOINT_URL or the profile's `endpoint_url`."
+_SETTINGS = "Check the AWS variables and ~/.aws/config."
+_STYLE = "Set the addressing style in the AWS profile:\n  aws configure set s3.addressing_style"
+_PIP = f"Install it:\n  {shlex.quote(sys.executable)} -m pip install"
+_SSE, _SSE_KEY = "REQUORUM_S3_SSE", "REQUORUM_S3_SSE_KMS_KEY_ID"
+_ENCRYPTION = (
+    f"If the bucket requires server-side encryption, set {_SSE} to AES256 or aws:kms, and {_SSE_KEY} to any KMS key."
+)
+_CREATING = ("put_object", "create_multipart_upload")
+"""The operations that choose an object's encryption. S3 rejects those headers in any other."""
+_TOKEN = re.compile(r"[A-Za-z0-9+/=%]{40,}")
 _FAULTS = (
     # The server's error codes or botocore's exception classes, the error number, the reason and the advice.
     ("NoSuchKey 404", errno.ENOENT, "there is no such object", "Check the URL and AWS_ENDPOINT_URL."),
@@ -49,7 +64,7 @@ _FAULTS = (
         _CREDENTIALS,
     ),
     (
-        "ExpiredToken SSOError TokenRetrievalError",
+        "ExpiredToken SSOError TokenRetrievalError LoginRefreshRequired LoginTokenLoadError",
         None,
         "the credentials have expired",
         "Log in again, or renew AWS_SESSION_TOKEN.",
@@ -72,6 +87,20 @@ _FAULTS = (
         "the credentials are not allowed to {action}",
         f"Check the access policy. {_CREDENTIALS}",
     ),
+    (
+        "MissingDependencyException",
+        None,
+        "these AWS settings need botocore[crt], which is not installed",
+        f"{_PIP} 'botocore[crt]'",
+    ),
+    (
+        "SecondLevelDomainForbidden PathStyleDomainForbidden VirtualHostDomainRequired",
+        None,
+        "the server needs the bucket's name in the host name",
+        f"{_STYLE} virtual",
+    ),
+    ("InvalidS3AddressingStyleError", None, "the addressing style is not auto, path or virtual", f"{_STYLE} auto"),
+    ("InvalidDNSNameError", None, "the bucket's name cannot be part of a host name", f"{_STYLE} path"),
     ("RequestTimeTooSkewed", None, "the server's clock differs too much from this machine's", "Correct the clock."),
     (
         "AuthorizationHeaderMalformed PermanentRedirect InvalidRegionError",
@@ -112,26 +141,45 @@ _FAULTS = (
         "an AWS setting is malformed",
         "Check the AWS variables. AWS_ENDPOINT_URL must begin with https:// or http://.",
     ),
+    ("HTTPClientError", None, "the request to {action} failed with {name}", _ENDPOINT),
+    ("BotoCoreError", None, "boto3 cannot make the request to {action} ({name})", _SETTINGS),
+    (
+        "ClientError",
+        None,
+        "the request to {action} failed with {name}",
+        "Check the bucket's settings and the S3 server's log.",
+    ),
 )
 
 
-@contextmanager
-def translated(url: S3Url, operation: str) -> Iterator[None]:
-    """Turn any failure of boto3 into a StoreError."""
-    try:
-        yield
-    except Exception as error:  # noqa: BLE001 - its parsers and credential providers have no common base class
-        response = getattr(error, "response", None)
-        code = str(response.get("Error", {}).get("Code")) if isinstance(response, dict) else ""
-        kinds = {code, *(kind.__name__ for kind in type(error).__mro__)}
-        action = {"list": "list", "get": "read", "head": "read", "delete": "delete"}.get(
-            operation.split("_")[0], "write"
-        )
-        for names, number, reason, advice in _FAULTS:
-            if kinds.intersection(names.split()):
-                raise StoreError(url, reason.format(action=action), advice, number) from None
-        name = code if re.fullmatch(r"[\w.]{1,64}", code) else type(error).__name__
-        raise StoreError(url, f"the request to {action} failed with {name}", _ENDPOINT) from None
+def _explain(error: Exception, reply: dict[str, Any], url: S3Url, operation: str) -> tuple[str, str, int | None]:
+    """Return the reason, the advice and the error number for a failure. `reply` is empty unless a server sent it."""
+    code = str(reply.get("Error", {}).get("Code", ""))
+    kinds = {code, *(kind.__name__ for kind in type(error).__mro__)}
+    number, reason, advice = next(
+        (fault[1:] for fault in _FAULTS if kinds.intersection(fault[0].split())),
+        (None, "the request to {action} failed with {name}", _ENDPOINT),
+    )
+    if operation in _CREATING and reply.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 403):
+        advice += f"\n{_ENCRYPTION}"
+    if "ConnectionError" in kinds:
+        host = urlsplit(getattr(error, "kwargs", {}).get("endpoint_url", "")).hostname or ""
+        if host.startswith(f"{url.bucket}.") and ".amazonaws." not in host:
+            advice += f"\nThe bucket's name was put in the host name, which the server may not support. {_STYLE} path"
+    action = {"list": "list", "get": "read", "head": "read", "delete": "delete"}.get(operation.split("_")[0], "write")
+    name = code if re.fullmatch(r"[\w.]{1,64}", code) else type(error).__name__
+    return reason.format(action=action, name=name), advice, number
+
+
+def _encryption_arguments(url: S3Url) -> dict[str, str]:
+    """Return the server-side encryption that the environment asks for. Raises StoreError."""
+    key = os.environ.get(_SSE_KEY, "")
+    method = os.environ.get(_SSE) or ("aws:kms" if key else "")
+    if method not in ("", "AES256", "aws:kms", "aws:kms:dsse"):
+        raise StoreError(url, f"{_SSE} is not AES256, aws:kms or aws:kms:dsse", "Correct or unset it.")
+    if key and method == "AES256":
+        raise StoreError(url, f"{_SSE_KEY} is set, but AES256 uses no KMS key", f"Unset it, or set {_SSE} to aws:kms.")
+    return {name: value for name, value in (("ServerSideEncryption", method), ("SSEKMSKeyId", key)) if value}
 
 
 class S3Client:
@@ -141,14 +189,38 @@ class S3Client:
         try:
             import boto3
         except ImportError:
-            advice = f"Install it:\n  {shlex.quote(sys.executable)} -m pip install boto3"
+            advice = f"{_PIP} boto3"
             raise StoreError(url, "S3 needs boto3 (the extra `requorum[s3]`), which is not installed", advice) from None
         for name in ("botocore", "urllib3"):  # they log tokens and URLs, which pytest would capture
             logging.getLogger(name).setLevel(logging.CRITICAL)
-        with translated(url, "list"):
+        with self.translated(url, "list"):
             self._session = boto3.Session(region_name=os.environ.get("AWS_REGION") or None)
         self._limits, self._lock = limits, threading.Lock()
         self._clients: dict[Limits, Any] = {}
+
+    @contextmanager
+    def translated(self, url: S3Url, operation: str) -> Iterator[None]:
+        """Turn any failure of boto3 into a StoreError."""
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 - its parsers and credential providers have no common base class
+            response = getattr(error, "response", None)
+            reply = response if isinstance(response, dict) else {}
+            reason, advice, number = _explain(error, reply, url, operation)
+            message = reply.get("Error", {}).get("Message")
+            if message and number != errno.ENOENT and (shown := self._without_credentials(str(message))):
+                reason += f' (the server says "{shown}")'
+            raise StoreError(url, reason, advice, number) from None
+
+    def _without_credentials(self, message: str) -> str:
+        """Return a server's message as one short line; empty if the credentials to remove from it are not known."""
+        try:
+            keys = self._session.get_credentials().get_frozen_credentials()
+        except Exception:  # noqa: BLE001 - the failure may have been that of a credential provider
+            return ""
+        for secret in sorted(filter(None, (keys.access_key, keys.secret_key, keys.token)), key=len, reverse=True):
+            message = message.replace(secret, HIDDEN).replace(quote(secret, safe=""), HIDDEN)
+        return first_line(_TOKEN.sub(HIDDEN, redact(" ".join(message.split()))), 400)
 
     def _client(self, limits: Limits) -> Any:
         from botocore.config import Config
@@ -172,7 +244,9 @@ class S3Client:
         if "Body" in arguments:
             digest = hashlib.md5(arguments["Body"], usedforsecurity=False).digest()
             arguments["ContentMD5"] = base64.b64encode(digest).decode()
-        with translated(url, operation):
+        if operation in _CREATING:
+            arguments |= _encryption_arguments(url)
+        with self.translated(url, operation):
             return getattr(self._client(limits or self._limits), operation)(Bucket=url.bucket, Key=url.key, **arguments)
 
     def pages(self, operation: str, url: S3Url, **arguments: Any) -> list[Any]:
@@ -180,6 +254,6 @@ class S3Client:
 
         The prefix must not include the start of a name, because SeaweedFS then loses every page after the first.
         """
-        with translated(url, operation):
+        with self.translated(url, operation):
             paginator = self._client(self._limits).get_paginator(operation)
             return list(paginator.paginate(Bucket=url.bucket, Prefix=url.prefix, **arguments))

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from requorum.engine.backups.stores.base import StoreError, Write
-from requorum.engine.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client, translated
+from requorum.engine.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client
 from requorum.parsing.location import S3Url
 
 PART_BYTES = 16 << 20
@@ -33,7 +33,7 @@ class Download(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         try:
-            with translated(self._url, "get_object"):
+            with self._client.translated(self._url, "get_object"):
                 data = self._body.read(len(buffer))
         except StoreError:
             if self._position == self._connected_at:

@@ -14,7 +14,9 @@ from pathlib import Path
 import pytest
 
 from requorum.engine.backups.store import inspect_newest_backup, open_backups, open_folder
+from requorum.engine.backups.stores import s3_streams
 from requorum.engine.backups.stores.base import StoreError
+from requorum.engine.backups.stores.s3_client import QUICK, S3Client
 from requorum.inventory import InventoryError, load
 from requorum.parsing.location import S3Url
 from tests.unit.engine.backups.test_store import inventory
@@ -24,6 +26,8 @@ SECRET = "hunter2"
 
 
 class FakeS3(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
     def do_GET(self) -> None:
         self.server.ranges.append(self.headers["Range"])
         reply = self.server.replies.pop(0)
@@ -33,16 +37,27 @@ class FakeS3(BaseHTTPRequestHandler):
         status, body, withheld = reply
         self.send_response(status)
         self.send_header("Content-Length", str(len(body) + withheld))
+        self.send_header("ETag", "tag")
+        self.send_header("Connection", "close")
         self.end_headers()
         self.wfile.write(body.encode())
+
+    def do_PUT(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        header = "x-amz-server-side-encryption"
+        self.server.encryptions.append((self.headers[header], self.headers[f"{header}-aws-kms-key-id"]))
+        self.do_GET()
+
+    def do_POST(self) -> None:
+        self.do_PUT()
 
 
 @pytest.fixture
 def fake(monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
     pytest.importorskip("boto3")
     with HTTPServer(("127.0.0.1", 0), FakeS3) as server:
-        server.replies, server.ranges = [], []
-        for name in [name for name in os.environ if name.startswith("AWS_")]:
+        server.replies, server.ranges, server.encryptions = [], [], []
+        for name in [name for name in os.environ if name.startswith(("AWS_", "REQUORUM_S3_"))]:
             monkeypatch.delenv(name)
         for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
             monkeypatch.setenv(name, SECRET)
@@ -81,6 +96,81 @@ def test_a_failure_is_reported_without_secrets(
     with caplog.at_level(logging.DEBUG), pytest.raises(StoreError, match=reason) as caught:
         open_backups(URL, "prod", quick=True).backups()
     assert SECRET not in "".join([*traceback.format_exception(caught.value), caught.value.advice, caplog.text])
+
+
+@pytest.mark.parametrize(("method", "key"), [("AES256", None), ("aws:kms", "alias/etcd"), (None, None)])
+def test_only_the_request_that_creates_an_object_asks_for_encryption(
+    fake: HTTPServer, monkeypatch: pytest.MonkeyPatch, method: str | None, key: str | None
+) -> None:
+    monkeypatch.setenv("REQUORUM_S3_SSE", method or "")
+    monkeypatch.setenv("REQUORUM_S3_SSE_KMS_KEY_ID", key or "")
+    monkeypatch.setattr(s3_streams, "PART_BYTES", 4)
+    fake.replies += [(200, "<R><UploadId>1</UploadId></R>", 0)] * 5
+    client = S3Client(URL)
+    for content in (b"one", b"in parts"):
+        with s3_streams.upload(client, URL) as write:
+            write(content)
+    assert fake.encryptions == [(method, key)] * 2 + [(None, None)] * 3
+
+
+@pytest.mark.parametrize(("method", "key"), [("yes", ""), ("AES256", "alias/etcd")])
+def test_wrong_encryption_settings_send_nothing(
+    fake: HTTPServer, monkeypatch: pytest.MonkeyPatch, method: str, key: str
+) -> None:
+    monkeypatch.setenv("REQUORUM_S3_SSE", method)
+    monkeypatch.setenv("REQUORUM_S3_SSE_KMS_KEY_ID", key)
+    with pytest.raises(StoreError, match="REQUORUM_S3_SSE"):
+        S3Client(URL, QUICK).call("put_object", URL, Body=b"")
+    assert fake.encryptions == []
+
+
+@pytest.mark.parametrize(
+    ("code", "advice"),
+    [
+        ("AccessDenied", "REQUORUM_S3_SSE"),
+        ("SecondLevelDomainForbidden", "style virtual"),
+        ("Other", "bucket's settings"),
+    ],
+)
+def test_a_refusal_quotes_the_server(fake: HTTPServer, code: str, advice: str) -> None:
+    fake.replies.append((403, f"<Error><Code>{code}</Code><Message>{SECRET} may\n{{not}}</Message></Error>", 0))
+    with pytest.raises(StoreError) as caught:
+        S3Client(URL, QUICK).call("put_object", URL, Body=b"")
+    assert 'the server says "[redacted] may {not}"' in str(caught.value)
+    assert advice in caught.value.advice
+    assert "network" not in caught.value.advice
+
+
+@pytest.mark.usefixtures("fake")
+@pytest.mark.parametrize(
+    ("setting", "advice"),
+    [
+        ("s3 =\n addressing_style = dns", "addressing_style auto"),
+        ("login_session = ada", "pip install 'botocore[crt]'"),
+        ("defaults_mode = fast", "~/.aws/config"),
+    ],
+)
+def test_a_fault_in_the_profile_is_not_blamed_on_the_network(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, setting: str, advice: str
+) -> None:
+    (tmp_path / "config").write_text(f"[default]\n{setting}\n")
+    monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
+    if "login" in setting:
+        if pytest.importorskip("botocore.compat").HAS_CRT:
+            pytest.skip("botocore[crt] is installed")
+        monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    with pytest.raises(StoreError) as caught:
+        open_backups(URL, "prod", quick=True).backups()
+    assert advice in caught.value.advice
+
+
+@pytest.mark.usefixtures("fake")
+@pytest.mark.parametrize("host", ["bucket.minio.invalid", "minio.invalid", "bucket.s3.amazonaws.com"])
+def test_an_unreachable_virtual_host_suggests_the_path_style(host: str) -> None:
+    error = pytest.importorskip("botocore.exceptions").EndpointConnectionError(endpoint_url=f"https://{host}/")
+    with pytest.raises(StoreError) as caught, S3Client(URL).translated(URL, "list"):
+        raise error
+    assert ("addressing_style path" in caught.value.advice) == (host == "bucket.minio.invalid")
 
 
 def test_a_download_continues_only_while_it_makes_progress(fake: HTTPServer) -> None:
