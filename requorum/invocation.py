@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import PurePath
 
 from requorum.decisions import FLAGS, UNDECIDED, Decisions
+from requorum.parsing.identity import is_descriptor
 
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
@@ -55,7 +56,12 @@ def remember_cluster(inventory: str, options: Sequence[str], decisions: Decision
 
 def remember_identities(paths: Sequence[PurePath]) -> None:
     """Record the values of --identity, which advised plans and recoveries repeat."""
-    os.environ[_IDENTITIES] = json.dumps(list(map(str, paths)))
+    os.environ[_IDENTITIES] = json.dumps([key_file(str(path)) for path in paths])
+
+
+def key_file(path: str) -> str:
+    """Return how an advised command names a value of --identity."""
+    return KEY_FILE if is_descriptor(path) else path
 
 
 def remember_snapshot(snapshot: str, revision: str = "") -> None:
@@ -160,8 +166,14 @@ def _program(argv: Sequence[str]) -> tuple[str, ...]:
 
 
 def _without_path(argv: Sequence[str]) -> list[str]:
+    argv = list(argv)
+    for index, word in enumerate(argv):
+        if word.startswith("--identity="):
+            argv[index] = f"--identity={key_file(word.partition('=')[2])}"
+        elif index and argv[index - 1] == "--identity":
+            argv[index] = key_file(word)
     if _program(argv):
-        return list(argv)
+        return argv
     first = argv[0] if argv else ""
     is_pytest = PurePath(first).name in ("pytest", "py.test") or first.endswith("pytest/__main__.py")
     return ["pytest", *(argv[1:] if is_pytest else argv)]

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
+from requorum.parsing.identity import AGE_SECRET
 
 _MAX_LENGTH = 80
 _MAX_LISTED = 3
@@ -21,7 +22,7 @@ _SECRETS = (
 def _without_secrets(text: str) -> str:
     for secret in _SECRETS:
         text = secret.sub(r"\1…", text)
-    return text
+    return AGE_SECRET.sub("…", text)
 
 
 def quoted(text: str) -> str:

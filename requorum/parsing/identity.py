@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
+
+AGE_SECRET = re.compile(
+    r"AGE-(?:SECRET-KEY-(?:[A-Z0-9]+-)?1[A-Z0-9]+|PLUGIN-[\w+.-]{1,64}-1[A-Z0-9]{6,})", re.IGNORECASE
+)
+"""A private key of age: a classic or post-quantum one, or the identity of a plugin."""
+_DESCRIPTOR = re.compile(r"/dev/stdin|(?:/dev|/proc/\w+)/fd/\d+")
+
+
+def is_descriptor(path: str) -> bool:
+    """Return whether a path, such as that of `<(...)`, has a meaning only for the command that it was given to."""
+    return bool(_DESCRIPTOR.fullmatch(path))
 
 
 def parse_identity_paths(values: Sequence[str] | None) -> tuple[Path, ...]:
     """Return the paths. Raises ValueError for a key in place of a path, because journals record the command line."""
     for value in values or ():
-        if not value.strip() or "AGE-SECRET-KEY-1" in value.upper() or "PRIVATE KEY-" in value:
+        if not value.strip() or AGE_SECRET.search(value) or "PRIVATE KEY-" in value:
             raise ValueError("--identity needs the path of a file that contains the private key")
     return tuple(map(Path, values or ()))

@@ -6,6 +6,7 @@ import base64
 import binascii
 import re
 
+from requorum.parsing.identity import AGE_SECRET
 from requorum.parsing.urls import HIDDEN, without_credentials
 
 # Each pattern starts with a rare token for speed, because all recorded text passes through all of them.
@@ -60,7 +61,7 @@ def redact(text: str) -> str:
 
 
 def _redact_plain(text: str) -> str:
-    text = _PEM.sub(HIDDEN, text)
+    text = AGE_SECRET.sub(HIDDEN, _PEM.sub(HIDDEN, text))
     for pattern in (_USER_OPTION, _SECRET_OPTION, _VARIABLE, _LOWER_CASE, _SENTENCE, _ETCDCTL_USER, _YAML, _BEARER):
         text = pattern.sub(rf"\g<1>{HIDDEN}", text)
     return without_credentials(text)

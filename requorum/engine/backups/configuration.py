@@ -56,7 +56,7 @@ def advise_unpacking(backup: Backup, inventory: Inventory, hosts: Iterable[str])
     saved = [name for name in sorted(hosts) if config_archive(name) in backup.manifest.contents]
     if not saved:
         return ""
-    keys = [word for path in inventory.backup.identities for word in ("--identity", str(path))]
+    keys = [word for path in inventory.backup.identities for word in ("--identity", invocation.key_file(str(path)))]
     text = [
         f"The backup has the configuration and certificates of {', '.join(saved)}. "
         f"Install etcd {backup.manifest.etcd_version} there if it is missing, and leave it stopped. "

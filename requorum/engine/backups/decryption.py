@@ -5,7 +5,9 @@ from __future__ import annotations
 import importlib
 import os
 import shlex
+import stat
 import sys
+import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import ModuleType
@@ -16,6 +18,13 @@ from requorum.facts.snapshot_files import format_of
 ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
 MAX_KEY_FILE_BYTES = 1 << 20
 _BLOCK = 1 << 20
+_UNSUPPORTED = {
+    "AGE-PLUGIN-": "needs an age plugin, which Requorum does not run",
+    "AGE-SECRET-KEY-PQ-": "has a post-quantum key, which Requorum cannot use",
+}
+_piped: dict[tuple[int, int], bytes] = {}
+"""What each pipe has delivered, by its device and inode."""
+_reading = threading.Lock()
 
 
 class IdentityError(Exception):
@@ -44,35 +53,49 @@ def import_age() -> ModuleType:
 
 
 def load_identities(paths: Sequence[Path]) -> list[Any]:
-    """Return the private keys in files from `age-keygen` or `ssh-keygen`. Raises IdentityError."""
+    """Return the private keys in files from `age-keygen` or `ssh-keygen`. Raises IdentityError.
+
+    A key of an unsupported kind is returned as the error that `decrypt` raises if no other key fits.
+    """
     if not paths:
         raise IdentityError("no `--identity` was given")
     return [identity for path in paths for identity in _load(import_age(), path)]
 
 
+def _read(path: Path) -> bytes:
+    """Return a key file's content. That of a pipe is remembered, because it can be read only once. Raises OSError."""
+    name = os.path.expanduser(path)  # no shell expands `--identity=~/key`
+    status = os.stat(name)
+    known = {} if stat.S_ISREG(status.st_mode) else _piped
+    with _reading:
+        if (key := (status.st_dev, status.st_ino)) not in known:
+            with open(name, "rb") as file:
+                known[key] = file.read(MAX_KEY_FILE_BYTES + 1)
+        return known[key]
+
+
 def _load(age: ModuleType, path: Path) -> list[Any]:
     try:
-        with open(os.path.expanduser(path), "rb") as file:  # no shell expands `--identity=~/key`
-            content = file.read(MAX_KEY_FILE_BYTES + 1).strip()
+        content = _read(path).strip()
     except OSError as error:
         raise IdentityError(f"the key file {path} cannot be read: {error.strerror}") from None
     if len(content) > MAX_KEY_FILE_BYTES:
         raise IdentityError(f"{path} is too large to be a key file")
     if content.startswith((b"age-encryption.org/", b"-----BEGIN AGE")):
         raise IdentityError(f"{path} has a passphrase", "Decrypt the key with `age -d`, and name that copy.")
-    if b"AGE-PLUGIN-" in content:
-        advice = "Decrypt the file with `age -d`, and give the result to `--restore`."
-        raise IdentityError(f"{path} needs an age plugin, which Requorum does not run", advice)
     if content.startswith(b"-----BEGIN"):
         try:
             return [age.ssh.Identity.from_buffer(content + b"\n")]
         except age.IdentityError:
             advice = "Name another key, or remove the passphrase from a copy with `ssh-keygen -p -f COPY`."
             raise IdentityError(f"{path} has a passphrase, or is no Ed25519 or RSA key of SSH", advice) from None
-    identities = []
+    identities: list[Any] = []
     for number, line in enumerate(map(str.strip, content.decode("utf-8-sig", "replace").splitlines()), 1):
         try:
-            if line and not line.startswith("#"):
+            if why := next((why for prefix, why in _UNSUPPORTED.items() if line.upper().startswith(prefix)), ""):
+                advice = "Decrypt the file with `age -d`, and give the result to `--restore`."
+                identities.append(IdentityError(f"{path} {why}", advice))
+            elif line and not line.startswith("#"):
                 identities.append(age.x25519.Identity.from_str(line))
         except age.IdentityError:
             raise IdentityError(f"line {number} of {path} is not a private key") from None
@@ -88,11 +111,12 @@ def decrypt(source: IO[bytes], write: Callable[[bytes], object], identities: Seq
     """
     age = import_age()
     streams = _Streams(source, write)
+    unsupported = [one for one in identities if isinstance(one, IdentityError)]
     try:
-        age.decrypt_io(streams, streams, list(identities))
+        age.decrypt_io(streams, streams, [one for one in identities if one not in unsupported])
     except (age.DecryptError, OSError) as error:
         if streams.error is None and "No matching keys" in str(error):
-            raise IdentityError("none of the given keys decrypts it") from None
+            raise (unsupported[0] if unsupported else IdentityError("none of the given keys decrypts it")) from None
         streams.error = streams.error or DamagedError("it cannot be decrypted, because it is truncated or was altered")
     streams.finish()
 

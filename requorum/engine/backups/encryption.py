@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import errno
 import importlib
+import re
 import subprocess
 import sys
 from collections.abc import Generator, Sequence
@@ -28,6 +29,9 @@ def parse_recipients(texts: Sequence[str]) -> tuple[str, ...]:
             _recipient(key)
         except import_age().RecipientError:
             which = f"recipient {number} of {len(keys)}" if len(keys) > 1 else "the recipient"
+            if re.fullmatch(r"age1[a-z][a-z0-9+._-]{0,30}1[a-z0-9]{50,}", key):
+                advice = "Use a key that `age-keygen` makes without `-pq`, or an Ed25519 or RSA key of SSH."
+                raise IdentityError(f"{which} is a post-quantum key or needs an age plugin", advice) from None
             advice = (
                 "Give the public key itself, not a file or a private key. It begins with `age1`, `ssh-ed25519` or "
                 "`ssh-rsa`. This prints it:\n  age-keygen -y KEY_FILE"

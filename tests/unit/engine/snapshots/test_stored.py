@@ -15,13 +15,17 @@ from pathlib import Path
 import pytest
 
 from lab import wait
-from requorum import cli
+from requorum import cli, invocation
 from requorum.engine.backups import decryption
 from requorum.engine.backups.configuration import write_for_host
+from requorum.engine.backups.encryption import parse_recipients
 from requorum.engine.snapshots import search, unpack
 from requorum.engine.snapshots.source import Outcome, SnapshotSource
 from requorum.facts.pod_profile import KUBEADM
+from requorum.inventory.problem import quoted
+from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.location import S3Url
+from requorum.remote.redact import redact
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
 from tests.unit.engine.backups.test_store import inventory
 from tests.unit.engine.snapshots.test_source import GOOD, TAKEN, WIDE, backup, flipped, write
@@ -86,6 +90,50 @@ def test_an_unusable_key_is_explained_and_not_quoted(encrypted: Path, recipient:
             True,
         )
         assert "AGE-SECRET" not in str(problem)
+
+
+def test_a_key_from_a_pipe_decrypts_several_files(encrypted: Path, tmp_path: Path) -> None:
+    with subprocess.Popen(["cat", tmp_path / "key"], stdout=subprocess.PIPE) as cat:
+        assert [read(encrypted, Path(f"/dev/fd/{cat.stdout.fileno()}"))[1] for _ in range(2)] == [(), ()]
+
+
+def test_an_advised_command_does_not_name_a_pipe() -> None:
+    typed = ["requorum", "recover", "--identity", "/dev/fd/63", "--identity=/proc/self/fd/11", "--identity", "key"]
+    assert invocation.repeated(typed) == "requorum recover --identity KEY_FILE --identity=KEY_FILE --identity key"
+    with invocation.remembering(typed):
+        invocation.remember_identities([Path("/dev/fd/63")])
+        assert "--identity KEY_FILE" in invocation.command("plan")
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("# replaces AGE-PLUGIN-YUBIKEY-1QQQQQQ", "no key"),
+        ("AGE-PLUGIN-YUBIKEY-1QQQQQQ", "age plugin"),
+        ("AGE-SECRET-KEY-PQ-1QQQQQQ", "post-quantum"),
+    ],
+)
+def test_an_unsupported_key_matters_only_if_no_other_fits(
+    encrypted: Path, tmp_path: Path, line: str, reason: str
+) -> None:
+    assert reason in read(encrypted, write(tmp_path / "alone", line.encode()))[1][0].summary
+    assert read(encrypted, write(tmp_path / "both", f"{line}\n{(tmp_path / 'key').read_text()}".encode()))[1] == ()
+
+
+@pytest.mark.parametrize(
+    "prefix", ["AGE-SECRET-KEY-1", "AGE-SECRET-KEY-PQ-1", "age-secret-key-pq-1", "AGE-PLUGIN-SE-1"]
+)
+def test_no_private_key_of_age_is_recorded(prefix: str) -> None:
+    key = prefix + "Q7" * 29
+    with pytest.raises(ValueError, match="needs the path"):
+        parse_identity_paths([key])
+    assert "Q7" not in redact(f"found {key}") + quoted(key)
+    assert parse_identity_paths(["age-secret-key-prod.txt", "age-plugin-yubikey-1.txt"])
+
+
+def test_an_unsupported_recipient_is_named() -> None:
+    with pytest.raises(decryption.IdentityError, match="post-quantum"):
+        parse_recipients(["age1pq1" + "q" * 1952])
 
 
 def test_a_missing_extra_is_named(encrypted: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
