@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
@@ -14,7 +15,6 @@ from contextlib import contextmanager
 from pathlib import PurePath
 
 from requorum.decisions import FLAGS, UNDECIDED, Decisions
-from requorum.parsing.identity import is_descriptor
 
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
@@ -60,8 +60,8 @@ def remember_identities(paths: Sequence[PurePath]) -> None:
 
 
 def key_file(path: str) -> str:
-    """Return how an advised command names a value of --identity."""
-    return KEY_FILE if is_descriptor(path) else path
+    """Return how an advised command names a value of --identity. The path of `<(...)` ends with this process."""
+    return KEY_FILE if re.fullmatch(r"/dev/stdin|(?:/dev|/proc/\w+)/fd/\d+", path) else path
 
 
 def remember_snapshot(snapshot: str, revision: str = "") -> None:

@@ -10,12 +10,6 @@ AGE_SECRET = re.compile(
     r"AGE-(?:SECRET-KEY-(?:[A-Z0-9]+-)?1[A-Z0-9]+|PLUGIN-[\w+.-]{1,64}-1[A-Z0-9]{6,})", re.IGNORECASE
 )
 """A private key of age: a classic or post-quantum one, or the identity of a plugin."""
-_DESCRIPTOR = re.compile(r"/dev/stdin|(?:/dev|/proc/\w+)/fd/\d+")
-
-
-def is_descriptor(path: str) -> bool:
-    """Return whether a path, such as that of `<(...)`, has a meaning only for the command that it was given to."""
-    return bool(_DESCRIPTOR.fullmatch(path))
 
 
 def parse_identity_paths(values: Sequence[str] | None) -> tuple[Path, ...]:
