@@ -111,6 +111,8 @@ def describe_unusable_data(facts: HostFacts) -> str:
         return _with_other_data(no_wal, facts) if describe_other_data(facts) else f"{no_wal} and is unusable"
     if facts.data.unwritten:
         return _with_other_data("its WAL contains no writes, as when etcd starts with an empty data directory", facts)
+    if facts.data.crash and facts.data.crash.is_predicted:
+        return f"etcd cannot start, because {facts.data.crash.message}"
     if facts.data.crash and not facts.data.error:
         return f"etcd crashes on its data ({facts.data.crash.message})"
     return facts.data.error.removesuffix(".") or "it has another member's data"
