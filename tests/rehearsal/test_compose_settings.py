@@ -19,7 +19,7 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import back_up
 from tests.rehearsal.runbook_runs import assert_outcome, run, written
 from tests.rehearsal.test_compose import advised
-from tests.rehearsal.test_engines import assert_recovered
+from tests.rehearsal.test_engines import WAIT_FOR_BOOT, assert_recovered
 from tests.rehearsal.test_init import init_and_check
 from tests.unit.etcd.compose_projects import NEW, SAMPLES
 
@@ -137,11 +137,15 @@ sed -i -e '/ETCD_CLIENT_CERT_AUTH/s/true/${{AUTH:-false}}/' -e '$a\      - ~/dum
 HOME=/home/op AUTH=true {compose.COMMAND} up -d""",
         timeout=60,
     )
+    lab.wait_healthy()
     lab.break_hosts(lab.hosts[1:], "destroyed")
-    lab.run(HOST, "docker stop etcd", timeout=60)
+    for host in reversed(lab.hosts):  # Without the survivor, the emptied members would bootstrap a cluster.
+        lab.run(host, f"{WAIT_FOR_BOOT}; docker stop -t 2 {compose.CONTAINER}", timeout=90)
     refused = run(lab)
     said = " ".join(refused.output.split())
-    assert "ETCD_CLIENT_CERT_AUTH from true to false; the mount at /dumps from /home/op/dumps to /root/dumps." in said
+    assert (
+        "ETCD_CLIENT_CERT_AUTH from true to false; the mount at /dumps from /home/op/dumps to /root/dumps." in said
+    ), refused.output
     lab.run(HOST, advised(refused, "docker tag "))
     lab.run("etcd-1", f"cd {layouts.PROJECT} && echo AUTH=true >> .env && sed -i 's,~,/home/op,' docker-compose.yml")
     assert_recovered(lab, run(lab), writes)

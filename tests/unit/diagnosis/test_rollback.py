@@ -13,13 +13,16 @@ from requorum.changes.rollback import RestoreFile
 from requorum.changes.service import ReloadUnits, RunEtcd
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback, rollback_actions
 from requorum.diagnosis.verdict.unreachable import login_advice
+from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.wal.log import ConfChange
 from requorum.facts import marker as markers
+from requorum.facts.container_engine import moved_tag
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.facts.service import FENCE, FORCE
 from requorum.operations.marker import marker_for
+from requorum.runtimes.container import Container
 from tests.unit.builders import (
     STARTING,
     STOPPED,
@@ -299,6 +302,16 @@ def test_marker_of_another_cluster() -> None:
 def test_unit_masked_outside_requorum() -> None:
     masked = marked(stopped(0, masked=True), leaderless(0))
     assert codes(plan_for(masked, *OTHERS)) == [("abort-unit-masked", name(0))]
+
+
+def test_abort_does_not_start_another_image() -> None:
+    host = marked(stopped(0), leaderless(0))
+    source = UnitSource(
+        "etcd.service", (host.conf.path,), image_problems=(moved_tag(name(0), "docker", "kv", "etcd", "1"),)
+    )
+    in_container = replace(host.unit, runtime=replace(host.unit.runtime, kind="container"), advisor=Container())
+    host = replace(host, conf=replace(host.conf, source=source), unit=in_container)
+    assert codes(plan_for(host, *OTHERS)) == [("settings-not-applied", name(0))]
 
 
 # -- manifests and the marker
