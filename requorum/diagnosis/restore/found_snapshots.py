@@ -69,6 +69,16 @@ def with_advice(diagnosis: Diagnosis, old: Problem, advice: str) -> Diagnosis:
     )
 
 
+def without_call_for_snapshot(diagnosis: Diagnosis) -> Diagnosis:
+    """Return the diagnosis without the general advice to restore a snapshot, for an operator who has named one."""
+    general = {problem.remedy for problem in diagnosis.problems if problem.code == "no-usable-data"}
+    return replace(
+        diagnosis,
+        problems=tuple(replace(one, remedy="") if one.remedy in general else one for one in diagnosis.problems),
+        advice=tuple(text for text in diagnosis.advice if text not in general),
+    )
+
+
 def list_snapshots(found: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot | None]:
     """Return the list for the operator, and the snapshot to suggest; None if no revision is known."""
     histories = _histories([one for one in found if one.revision is not None])
