@@ -87,6 +87,7 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
+from requorum.engine.patroni import PatroniKeys
 from requorum.engine.restart import Starter
 from requorum.engine.restart_order import Moment
 from requorum.engine.roles import Role, Roles, role
@@ -177,6 +178,7 @@ __all__ = [
     "ManualForceRepair",
     "Masters",
     "Moment",
+    "PatroniKeys",
     "Problem",
     "RaiseQuota",
     "Restoration",

@@ -15,6 +15,7 @@ FLAGS = {
     "lost": ("HOST", "declare this host's member lost; may be repeated"),
     "survivor": ("HOST", "keep this host's data"),
     "accept-loss": ("", "give up writes that the survivor or snapshot lacks"),
+    "accept-failover": ("", "let Patroni promote a node that may lack data"),
     "replace": ("HOST", "replace this host's member; may be repeated"),
     "quota": ("SIZE", "raise etcd's quota to this size, such as 8GiB"),
 }
@@ -38,6 +39,7 @@ class Decisions:
     replace: tuple[str, ...] = ()
     quota: int = 0
     """The new backend quota in bytes; 0 leaves it as it is."""
+    accept_failover: bool = False
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:
@@ -48,6 +50,7 @@ class Decisions:
             lost=tuple(value for name, value in pairs if name == "--lost"),
             survivor=last.get("--survivor", ""),
             accept_loss="--accept-loss" in last,
+            accept_failover="--accept-failover" in last,
             replace=tuple(value for name, value in pairs if name == "--replace"),
             quota=parse_size(last.get("--quota", "")),
         )
@@ -59,6 +62,7 @@ class Decisions:
             *(f"--lost {name}" for name in self.lost),
             *([f"--survivor {self.survivor}"] if self.survivor else []),
             *(["--accept-loss"] if self.accept_loss else []),
+            *(["--accept-failover"] if self.accept_failover else []),
             *(f"--replace {name}" for name in self.replace),
             *([f"--quota {_format_size(self.quota)}"] if self.quota else []),
         )
@@ -72,6 +76,7 @@ class Decisions:
             survivor=survivor,
             accept_loss=self.accept_loss or later.accept_loss,
             replace=tuple(sorted({*self.replace, *later.replace} - {survivor})),
+            accept_failover=self.accept_failover or later.accept_failover,
             quota=later.quota or self.quota,
         )
 

@@ -1,4 +1,4 @@
-"""Append one record to a stopped member's WAL, after testing it on a copy. See docs/design/wal.md."""
+"""Append records to a stopped member's WAL, after testing them on a copy. See docs/design/wal.md."""
 
 from __future__ import annotations
 
@@ -121,6 +121,21 @@ stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside
 
     seconds = 120
     """Allow for a segment of several hundred megabytes on a slow disk."""
+
+
+@dataclass(frozen=True)
+class RemoveKeys(CommitWal):
+    """Append records that delete keys. The plan and the report show the keys instead of the bytes."""
+
+    keys: tuple[bytes, ...]
+    v2_keys: tuple[bytes, ...]
+    added_terms: int
+
+    def describe(self) -> str:
+        lines = ["append to the WAL:"]
+        for verb, keys in (("del", self.keys), ("rm", self.v2_keys)):
+            lines += [f"{verb} {quote(repr(key)[2:-1])}" for key in keys]
+        return "\n".join(lines + [f"raise the Raft term by {self.added_terms}"] * bool(self.added_terms))
 
 
 @dataclass(frozen=True)

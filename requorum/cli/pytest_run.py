@@ -30,7 +30,7 @@ _VALUES = (
     "to-revision",
     "forks",
 )
-_FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version", "accept-loss")
+_FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version", "accept-loss", "accept-failover")
 _LISTS = ("identity", *(name for name, (metavar, _) in FLAGS.items() if metavar))
 
 

@@ -66,6 +66,7 @@ def recall_decisions(
             survivor=recorded.survivor if recorded.survivor in now else "",
             accept_loss=recorded.accept_loss and has_same_survivor and not changed,
             replace=tuple(name for name in recorded.replace if name in now),
+            accept_failover=recorded.accept_failover,
             quota=recorded.quota,
         )
         if recorded.accept_loss and changed and not typed.accept_loss:

@@ -360,7 +360,7 @@ class Run:
         tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
             tasks.insert(0, bump.result)
-        if patroni.may_mislead_patroni(self.current_diagnosis, self.reached.values()):
+        if self.inventory.decisions.accept_failover:
             tasks.insert(0, patroni.TASK)
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 

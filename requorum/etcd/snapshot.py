@@ -6,6 +6,8 @@ import hashlib
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from requorum.etcd.storage.patroni import PatroniCluster
+
 UPLOAD_PREFIX = "etcd-restore-"
 """Begins the name of a snapshot that was put in a host's backup directory for a restore."""
 LATEST = "latest"
@@ -75,7 +77,7 @@ class Snapshot:
     taken_at: float | None = None
     """Unix time, from a backup's records; None if it is unknown. A snapshot does not contain its time."""
     is_kubernetes: bool = False
-    has_patroni: bool = False
+    patroni: tuple[PatroniCluster, ...] = ()
     auth_enabled: bool = False
     etcd_version: str = ""
     """The major and minor version of the cluster that wrote it, such as `3.5`; empty if it is unknown."""

@@ -76,13 +76,18 @@ def commit_wal(
     commit_change = CommitWal(
         facts.name, conf.wal_dir, append, f"{conf.data_dir}/{aside_directory(paths.recovery)}/wal"
     )
-    changes = [*runtime_of(facts).fence(facts), commit_change]
+    changes = [*keep_from_peers(facts), commit_change]
     if not whole:
         return changes
     prediction = proof.prediction if proof else None
     scratch, version = str(paths.sandbox), facts.machine.etcd_version
     load = seconds_to_load(facts)
     return [VerifyOnCopy(facts.name, conf.data_dir, conf.wal_dir, append, scratch, version, prediction, load), *changes]
+
+
+def keep_from_peers(facts: HostFacts) -> list[Change]:
+    """Fence a stopped survivor before its WAL is edited, so that a reboot does not bring it back to its old peers."""
+    return runtime_of(facts).fence(facts)
 
 
 def force_new_cluster(facts: HostFacts, loading: int = 0, *, leads_joins: bool = False) -> list[Change]:

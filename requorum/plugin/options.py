@@ -377,7 +377,8 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
         raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
     if replace or quota:
         _require_repair_steps(replace, quota)
-    return Decisions(lost, "".join(survivor), bool(config.option.accept_loss), replace, quota)
+    loss, failover = bool(config.option.accept_loss), bool(config.option.accept_failover)
+    return Decisions(lost, "".join(survivor), loss, replace, quota, failover)
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:

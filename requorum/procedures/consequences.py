@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from requorum import invocation
 from requorum.diagnosis import patroni
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.engine.restart_order import Moment, can_spare_a_member
@@ -22,9 +22,7 @@ _PROTECTION = "Protect"
 """The label of what keeps that cluster away from the survivor. It depends on which of them is running at the moment."""
 TAKEN, REVISION = "Taken", "Revision"
 """The labels of a snapshot's age and of the bump. Their numbers can grow."""
-_PATRONI = "Patroni"
-"""The label of the warning about Patroni. It describes no change."""
-NOT_BINDING = (_OTHER_CLUSTER, _PROTECTION, _PATRONI, TAKEN, REVISION)
+NOT_BINDING = (_OTHER_CLUSTER, _PROTECTION, TAKEN, REVISION)
 """The labels of the items that may change without voiding a confirmation."""
 
 
@@ -34,7 +32,7 @@ def membership_changes(run: Run) -> Iterator[Item]:
     yield "Data loss", diagnosis.loss
     if diagnosis.bump and (run.hosts(Role.BUMPED) or not diagnosis.bump.amount):  # not if it has been made already
         yield REVISION, bump_notice(diagnosis.bump)
-    yield from patroni_warning(run)
+    yield from patroni_keys(run)
     yield from about(
         diagnosis.rejoined,
         "Rejoined",
@@ -67,12 +65,12 @@ def bump_notice(bump: Bump) -> str:
     return f"{bump.announcement}\nAfterwards, restart {clients}." if clients else bump.announcement
 
 
-def patroni_warning(run: Run) -> Iterator[Item]:
-    """Yield what the operator must do for Patroni before the recovered cluster accepts writes."""
-    diagnosis = run.current_diagnosis
-    is_ahead = diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE)
-    if is_ahead and patroni.may_mislead_patroni(diagnosis, run.reached.values()):
-        yield _PATRONI, patroni.WARNING
+def patroni_keys(run: Run) -> Iterator[Item]:
+    """Yield which of Patroni's keys will be removed."""
+    if clusters := run.current_diagnosis.patroni:
+        yield "Patroni", patroni.describe_removal(clusters)
+    if run.inventory.decisions.accept_failover:
+        yield "Warning", "Patroni may promote a node that lacks transactions, as `--accept-failover` allows."
 
 
 def second_cluster(run: Run) -> Iterator[Item]:

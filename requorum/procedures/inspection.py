@@ -15,6 +15,7 @@ from requorum.diagnosis.remembered import recall_decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.wording import as_sentence, lines
 from requorum.engine.earlier_runs import outline_earlier_runs
+from requorum.engine.patroni import add_patroni
 from requorum.engine.run import Run
 from requorum.engine.snapshots.restore_survey import read_users
 from requorum.engine.survey.authentication import LoginCheck
@@ -65,8 +66,7 @@ def examine(run: Run, breaking: str = "") -> None:
         if (state := platform.read_local(run)) is not None:
             run.local_state[platform.name] = state
         run.diagnosis = platform.amend_diagnosis(run, run.diagnosis)
-    for procedure in procedures:
-        run.diagnosis = procedure.conclude(run.diagnosis)
+    run.diagnosis = _conclude(run, procedures)
     run.diagnosis = _refuse_unknown_repairs(run)
     run.diagnosis = _add_outlook(run, problems)
     run.diagnosis = replace(run.diagnosis, proof=(*run.diagnosis.proof, *notes))
@@ -132,9 +132,14 @@ def _find_problems(run: Run) -> Sequence[Problem]:
     """Diagnose the present survey again, and return why the run would refuse."""
     procedures = Procedures(run).all
     run.diagnosis = _diagnose(run, procedures)
-    for procedure in procedures:
-        run.diagnosis = procedure.conclude(run.diagnosis)
+    run.diagnosis = _conclude(run, procedures)
     return (run.diagnosis.rollback or run.diagnosis).problems
+
+
+def _conclude(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
+    for procedure in procedures:
+        run.diagnosis = procedure.conclude(run.current_diagnosis)
+    return add_patroni(run)
 
 
 def _diagnose(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:

@@ -328,7 +328,7 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
         yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
     if bump := run.bump:
         yield consequences.REVISION, consequences.bump_notice(bump)
-    yield from consequences.patroni_warning(run)
+    yield from consequences.patroni_keys(run)
     away = [name for name in run.inventory.host_names if name not in run.reached]
     yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")
     fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]

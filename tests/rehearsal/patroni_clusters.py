@@ -36,16 +36,16 @@ with open("{_ATTEMPTS}", "a", buffering=1) as log:
 """
 
 
-def _settings(lab: Lab, host: Host, programs: str) -> str:
+def _settings(lab: Lab, host: Host, programs: str, store: str) -> str:
     rules = ["local all all trust", "host all all samenet trust", "host replication all samenet trust"]
     postgresql = {"use_pg_rewind": True, "pg_hba": rules, "parameters": {"shared_buffers": "16MB"}}
     settings = {
         "scope": "orders",
         "name": host.short,
         "restapi": {"listen": f"{host.address}:8008", "connect_address": f"{host.address}:8008"},
-        "etcd3": {"hosts": [f"{one.address}:2379" for one in lab.hosts]},
+        store: {"hosts": [f"{one.address}:2379" for one in lab.hosts]},
         "bootstrap": {
-            "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 8, "postgresql": postgresql},
+            "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 6, "postgresql": postgresql},
             "initdb": ["no-sync"],
         },
         "postgresql": {
@@ -66,6 +66,8 @@ class Patroni:
     """A Patroni cluster with one node on each etcd host. Nodes have their host's short name."""
 
     lab: Lab
+    store: str = "etcd3"
+    """The section of Patroni's settings. `etcd` is the v2 API."""
 
     @property
     def nodes(self) -> list[str]:
@@ -77,7 +79,9 @@ class Patroni:
 
         def configure(host: Host) -> None:
             programs = self.lab.run(host, "systemctl stop 'postgresql*' && echo /usr/lib/postgresql/*/bin").stdout
-            put(self.lab, host.short, "/etc/patroni/config.yml", _settings(self.lab, host, programs.strip()))
+            put(
+                self.lab, host.short, "/etc/patroni/config.yml", _settings(self.lab, host, programs.strip(), self.store)
+            )
             put(self.lab, host.short, "/opt/client.py", _CLIENT)
             self.lab.run(host, "systemd-run --unit=client --uid=postgres python3 /opt/client.py")
 
@@ -98,7 +102,17 @@ class Patroni:
 
     def leader(self) -> str:
         """Return the node that the leader key names, as the first member has it."""
+        if self.store == "etcd":
+            return self.lab.run(self.nodes[0], f"ETCDCTL_API=2 etcdctl get {LEADER_KEY}", check=False).stdout.strip()
         return self.lab.etcdctl(self.nodes[0], f"get {LEADER_KEY} --print-value-only --consistency=s").stdout.strip()
+
+    def value(self, name: str) -> str:
+        """Return one of the cluster's v3 keys, as the last member has it."""
+        return self.lab.etcdctl(self.nodes[-1], f"get /service/orders/{name} --print-value-only").stdout.strip()
+
+    def configure(self, setting: str) -> None:
+        """Change the dynamic configuration, given as NAME=VALUE."""
+        self.lab.run(self.nodes[-1], f"{PATRONICTL} edit-config --force --quiet --set {setting}")
 
     def _attempts(self, node: str) -> list[tuple[int, bool]]:
         path = self.lab.record.upper(self.lab.host(node)) / _ATTEMPTS.lstrip("/")

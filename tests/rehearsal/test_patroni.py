@@ -2,27 +2,63 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
 import pytest
 
-from lab import wait
+from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import empty, stop
+from tests.rehearsal.hazards import edited, empty, stop
 from tests.rehearsal.patroni_clusters import PACKAGES, PATRONICTL, Patroni
-from tests.rehearsal.runbook_runs import assert_outcome, run
+from tests.rehearsal.restores import kill_after
+from tests.rehearsal.runbook_runs import Done, assert_outcome, not_undone, run
+from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, enable_auth
 
 pytestmark = pytest.mark.full
 
 LOST = ["etcd-1", "etcd-2"]
+NO_REPLICATION = "ipproto tcp dport 5432 prohibit"
 
 
 @pytest.fixture
-def patroni(labs: Labs) -> Patroni:
-    cluster = Patroni(labs(release="trixie", layout="debian", packages=PACKAGES))
+def lab(labs: Labs) -> Lab:
+    return labs(release="trixie", layout="debian", packages=PACKAGES)
+
+
+@pytest.fixture
+def patroni(lab: Lab) -> Patroni:
+    cluster = Patroni(lab)
     cluster.bootstrap("etcd-0")
     return cluster
+
+
+def save_snapshot(lab: Lab, directory: Path, *login: str) -> str:
+    lab.etcdctl("etcd-0", *login, "snapshot", "save", "/root/snapshot.db")
+    return str(shutil.copy(lab.record.upper(lab.host("etcd-0")) / "root/snapshot.db", directory))
+
+
+def leave_survivor_behind(lab: Lab) -> None:
+    stop(lab, ["etcd-0"])
+    lab.wait_healthy(LOST)
+    for host in LOST * 3:  # Patroni rejects a lower Raft term than it has seen
+        lab.lead(host)
+
+
+def switch_over(patroni: Patroni, to: str = "etcd-1") -> None:
+    """Change the primary, and let it commit rows that the former one does not receive. Patroni keeps running there."""
+    patroni.lab.run(to, f"{PATRONICTL} switchover --candidate {to} --force")
+    assert patroni.wait_complete() == to
+    stop_replication(patroni, to)
+
+
+def stop_replication(patroni: Patroni, primary: str) -> None:
+    patroni.lab.run("etcd-0", f"ip rule add {NO_REPLICATION}")
+    patroni.sql(primary, "select pg_terminate_backend(pid) from pg_stat_replication where application_name = 'etcd-0'")
+    assert patroni.sql(primary, "insert into written values (0) returning id") == ["0"]
+    assert patroni.sql("etcd-0", "select count(*) from written where id = 0") == ["0"]
 
 
 def lose_data(patroni: Patroni, hosts: list[str]) -> None:
@@ -30,56 +66,128 @@ def lose_data(patroni: Patroni, hosts: list[str]) -> None:
     wait.until(lambda: not patroni.writable(), "Patroni has demoted the primary", 60, every=0.5)
 
 
-def switch_over(patroni: Patroni) -> None:
-    """Make etcd-1 the primary, and let it commit rows that the former primary does not receive."""
-    patroni.lab.run("etcd-1", f"{PATRONICTL} switchover --candidate etcd-1 --force")
-    assert patroni.wait_complete() == "etcd-1"
-    patroni.systemctl("stop", "etcd-0")
-    assert patroni.sql("etcd-1", "insert into written values (0) returning id") == ["0"]
-
-
-def recover_as_advised(patroni: Patroni, verdict: str, *arguments: str) -> None:
-    planned = run(patroni.lab, "--plan", *arguments)
-    assert "stop Patroni on every node except the one that was the primary last" in planned.flat, planned.output
-    patroni.systemctl("stop", "etcd-0", "etcd-2")
+def assert_recovers(patroni: Patroni, verdict: str, *arguments: str) -> Done:
     done = run(patroni.lab, *arguments)
     assert (done.exit, done.summary["class"], done.summary["verdict"]) == (0, "recovered", verdict), done.output
-    assert "Restart Patroni on the node that was the primary last" in done.flat
-    patroni.systemctl("restart", "etcd-1")
-    wait.until(lambda: patroni.leader() == "etcd-1", "the last primary is the leader", 90, every=1)
-    patroni.systemctl("restart", "etcd-0", "etcd-2")
-    assert assert_unharmed(patroni) == "etcd-1"
-    assert patroni.sql("etcd-1", "select id from written where id = 0") == ["0"]
-
-
-def assert_unharmed(patroni: Patroni) -> str:
+    wait.until(lambda: bool(patroni.leader() and patroni.writable()), "Patroni has a primary", 90, every=1)
+    patroni.lab.run("etcd-0", f"ip rule del {NO_REPLICATION}")
+    patroni.systemctl("start", *patroni.nodes)
     primary = patroni.wait_complete()
     assert (patroni.leader(), patroni.overlaps(), patroni.lost_rows(primary)) == (primary, [], 0)
-    return primary
+    assert patroni.sql(primary, "select id from written where id = 0") == ["0"]
+    return done
 
 
-def test_patroni_resumes_by_itself_if_the_survivor_is_current(patroni: Patroni) -> None:
-    lose_data(patroni, LOST)
-    assert_outcome(run(patroni.lab), exit=0, outcome="recovered", verdict="lost")
-    assert_unharmed(patroni)
-
-
-def test_survivor_has_the_leader_key_from_before_a_switchover(patroni: Patroni) -> None:
-    lab = patroni.lab
-    stop(lab, ["etcd-0"])
-    lab.wait_healthy(LOST)
-    for host in LOST * 3:  # Patroni rejects a lower Raft term than it has seen, until it is restarted
-        lab.lead(host)
+def test_lagging_survivor_with_an_approved_plan(patroni: Patroni) -> None:
+    leave_survivor_behind(patroni.lab)
     switch_over(patroni)
+    patroni.configure("maximum_lag_on_failover=7654321")
+    saved = "grep -q 7654321 /var/lib/postgresql/orders/patroni.dynamic.json && echo yes || true"
+    wait.until(lambda: all(patroni.lab.run(node, saved).stdout for node in LOST), "the nodes have the setting", 30)
     lose_data(patroni, LOST)
-    patroni.systemctl("start", "etcd-0")
-    recover_as_advised(patroni, "lost")
+    patroni.systemctl("restart", "etcd-0")  # It has seen no Raft term, and does not respond until etcd is back.
+    planned = run(patroni.lab, "--plan")
+    assert "removed before etcd serves: leader, sync, failover, failsafe, config" in planned.flat, planned.output
+    assert_recovers(patroni, "lost", "--plan-file", f"{planned.folder}/plan.json")
+    assert json.loads(patroni.value("config"))["maximum_lag_on_failover"] == 7654321
 
 
-def test_snapshot_has_the_leader_key_from_before_a_switchover(patroni: Patroni, tmp_path: Path) -> None:
-    lab = patroni.lab
-    lab.etcdctl("etcd-0", "snapshot save /root/snapshot.db")
-    snapshot = shutil.copy(lab.record.upper(lab.host("etcd-0")) / "root/snapshot.db", tmp_path)
+def test_synchronous_mode_and_a_killed_recovery(patroni: Patroni) -> None:
+    def standby() -> str:
+        return json.loads(patroni.value("sync") or "{}").get("sync_standby") or ""
+
+    patroni.configure("synchronous_mode=true")
+    wait.until(standby, "there is a synchronous standby", 60, every=1)
+    leave_survivor_behind(patroni.lab)
+    switch_over(patroni, standby())
+    lose_data(patroni, LOST)
+    kill_after(patroni.lab, "RemoveKeys")
+    assert_recovers(patroni, "lost")
+    wait.until(standby, "there is a synchronous standby again", 60, every=1)
+
+
+@pytest.mark.parametrize("verdict", ["lost", "restore"])
+def test_failsafe_primary_keeps_running(patroni: Patroni, tmp_path: Path, verdict: str) -> None:
+    patroni.configure("failsafe_mode=true")
+    wait.until(lambda: "etcd-2" in patroni.value("failsafe"), "failsafe mode is on", 60, every=1)
+    arguments = ("--restore", save_snapshot(patroni.lab, tmp_path)) if verdict == "restore" else ()
+    leave_survivor_behind(patroni.lab)
+    switch_over(patroni)
+    [started] = patroni.sql("etcd-1", "select pg_postmaster_start_time()")
+    empty(patroni.lab, patroni.nodes if arguments else LOST)
+    assert_recovers(patroni, verdict, *arguments)
+    assert patroni.sql("etcd-1", "select pg_postmaster_start_time()") == [started]
+
+
+def test_old_snapshot_of_a_paused_cluster_and_a_killed_restore(patroni: Patroni, tmp_path: Path) -> None:
+    patroni.lab.run("etcd-1", f"{PATRONICTL} pause --wait")
+    snapshot = save_snapshot(patroni.lab, tmp_path)
+    patroni.lab.run("etcd-1", f"{PATRONICTL} resume --wait")
     switch_over(patroni)
     lose_data(patroni, patroni.nodes)
-    recover_as_advised(patroni, "restore", "--restore", str(snapshot))
+    kill_after(patroni.lab, "RemoveKeys", "--restore", snapshot)
+    assert_recovers(patroni, "restore", "--restore", snapshot)
+
+
+def test_replay_to_a_revision_before_a_switchover(patroni: Patroni) -> None:
+    revision = json.loads(patroni.lab.etcdctl("etcd-0", "get key -w json").stdout)["header"]["revision"]
+    switch_over(patroni)
+    patroni.lab.etcdctl("etcd-0", "put /registry/pods/default/a bumps-the-revision")
+    assert assert_recovers(patroni, "restore", "--to-revision", str(revision), "--accept-loss").summary["revision_bump"]
+
+
+def test_missing_nodes_need_a_decision(patroni: Patroni) -> None:
+    lab = patroni.lab
+    leave_survivor_behind(lab)
+    switch_over(patroni)
+    lose_data(patroni, LOST)
+    patroni.systemctl("restart", *LOST)
+    says = ["The node that was the primary last may be missing", "--accept-failover"]
+    assert_outcome(run(lab), exit=6, outcome="refused", verdict="lost", says=says)
+    patroni.systemctl("stop", "etcd-0", "etcd-2")
+    assert_recovers(patroni, "lost", "--accept-failover")
+
+
+def test_lagging_survivor_on_the_v2_api(lab: Lab) -> None:
+    for host in lab.hosts:
+        lab.run(host, "echo ETCD_ENABLE_V2=true >> /etc/default/etcd && systemctl restart etcd")
+    patroni = Patroni(lab, "etcd")
+    patroni.bootstrap("etcd-0")
+    leave_survivor_behind(patroni.lab)
+    switch_over(patroni)
+    lose_data(patroni, LOST)
+    assert_recovers(patroni, "lost")
+
+
+@pytest.mark.parametrize("verdict", ["lost", "restore"])
+def test_removal_with_authentication_a_bump_and_an_abort(
+    lab3: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, verdict: str
+) -> None:
+    """No Patroni runs here, so nothing writes the keys again."""
+    report = json.dumps({"conn_url": "", "api_url": "http://127.0.0.1:8008/patroni"})
+    values = {"config": '{"loop_wait":1,"retry_timeout":1}', "members/a": report, "leader": "a", "sync": "{}"}
+    prefixes = ("/db/citus/0", "/db/citus/1", "/db/it's ours")
+    for prefix in prefixes:
+        for name, value in values.items():
+            lab3.etcdctl("etcd-0", "put", f"{prefix}/{name}", value)
+    lab3.etcdctl("etcd-0", "put", "/db/other/leader", "a")
+    enable_auth(lab3)
+    for name, value in EXPORTED.items():
+        monkeypatch.setenv(name, value)
+    settings = f"\netcd:\n  auth: {BY_PASSWORD}\n  bump_revision: {'true' if verdict == 'lost' else 'auto'}\n"
+    inventory = edited(lab3, tmp_path / "auth.yaml", ("\netcd:\n", settings))
+    arguments = ["--accept-failover"]
+    if verdict == "restore":
+        arguments += ["--restore", save_snapshot(lab3, tmp_path, "--user", ROOT)]
+    stop(lab3, lab3.hosts)
+    empty(lab3, LOST if verdict == "lost" else lab3.hosts)
+    before = lab3.checksums()
+    killed = sabotaged(lab3, {"change": "RemoveKeys", "how": "after"}, *arguments, inventory=inventory)
+    assert killed.returncode == -9, killed.stdout
+    aborted = run(lab3, "--abort", inventory=inventory)
+    assert (aborted.exit, not_undone(before, lab3.checksums())) == (0, []), aborted.output
+    done = run(lab3, *arguments, inventory=inventory)
+    assert (done.exit, done.summary["verdict"]) == (0, verdict), done.output
+    for host in lab3.hosts:
+        keys = lab3.etcdctl(host, "--user", ROOT, "get", "/db/", "--prefix", "--keys-only").stdout.strip().split("\n\n")
+        assert keys == [*(f"{prefix}/members/a" for prefix in prefixes), "/db/other/leader"]

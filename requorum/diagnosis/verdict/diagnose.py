@@ -52,6 +52,7 @@ from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, 
 from requorum.diagnosis.wording import acceptance, lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, RepairWork, Restore
@@ -121,6 +122,8 @@ class Diagnosis:
     """Whether the revision is bumped; None unless the run restores a snapshot or forces a member."""
     bump_record: DatabaseBump | Restore | None = None
     """The value of `Marker.any_bump`."""
+    patroni: tuple[PatroniCluster, ...] = ()
+    """The Patroni clusters whose outdated keys this run removes."""
     is_already_restored: bool = False
     """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
     snapshot: Snapshot | None = None

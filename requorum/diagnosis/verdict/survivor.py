@@ -133,7 +133,9 @@ def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candida
         last = data.before_force if half_forced else data.last
         if last is None:
             continue
-        committed = data.log.commit if half_forced else data.last_committed
+        last = last[0], data.before_removal(last[1])
+        keepable = data.last_keepable_term, data.before_removal(data.last_keepable_index)
+        committed = data.before_removal(data.log.commit if half_forced else data.last_committed)
         disputed = not half_forced and _may_lack_committed_entries(data, reached)
         candidate = Candidate(
             name=facts.name,
@@ -141,12 +143,12 @@ def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candida
             cluster_id=data.log.cluster_id,
             members=tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in data.members),
             last=last,
-            commit=data.log.commit,
+            commit=data.before_removal(data.log.commit),
             consistent_index=data.db.consistent_index or 0,
             revision=data.db.revision,
             committed=committed,
             committed_by_cluster=last_committed(facts, data) if disputed else committed,
-            last_keepable=last if half_forced else (data.last_keepable_term, data.last_keepable_index),
+            last_keepable=last if half_forced else keepable,
             keep_tail=keep_tail,
             half_forced=half_forced,
             has_stale_entries=data.log.stale,

@@ -19,6 +19,7 @@ from requorum.engine.run import Run
 from requorum.engine.snapshots.file import SnapshotError
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Replayed, Snapshot, upload_path
+from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.remote import temp_directory
@@ -168,7 +169,7 @@ class Replayer:
             ),
             is_kubernetes=bool(base and base.is_kubernetes)
             or uses_kubernetes(run.inventory, list(run.reached.values())),
-            has_patroni=bool(base and base.has_patroni),
+            patroni=_find_patroni(chosen),
             replayed=replayed,
             highest_revision=highest_revision,
         )
@@ -204,6 +205,14 @@ class Replayer:
                     self._cleanup.push(on_error.pop_all())
                     return result
         raise errors[0]
+
+
+def _find_patroni(chosen: Replay) -> tuple[PatroniCluster, ...]:
+    finder = PatroniFinder(chosen.base.patroni if chosen.base else ())
+    for entry in chosen.entries:
+        if not entry.type:
+            finder.add_entry(entry.data)
+    return tuple(one for one in finder.clusters if not one.is_v2)
 
 
 def _needs_etcd(chosen: Replay) -> bool:

@@ -92,7 +92,7 @@ def read_file(path: Path, label: str) -> Snapshot:
                 with progress.task("Read the snapshot's records", total=size) as task:
                     store = SnapshotStore(FileImage(file, task))
                     store.check_other_buckets()
-                    (records_hash, live_hash), version = store.hashes(), store.etcd_version
+                    (records_hash, live_hash), version, patroni = store.hashes(), store.etcd_version, store.patroni
             finally:  # a wrong checksum is the better explanation for a record that cannot be read
                 sha256, is_intact = hashed.result()
                 if has_checksum and not is_intact:
@@ -111,7 +111,7 @@ def read_file(path: Path, label: str) -> Snapshot:
         has_checksum=has_checksum,
         modified_at=status.st_mtime,
         is_kubernetes=store.is_kubernetes,
-        has_patroni=store.has_patroni,
+        patroni=patroni,
         auth_enabled=db.auth_enabled,
         etcd_version=version,
         consistent_index=db.consistent_index or 0,

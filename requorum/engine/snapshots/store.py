@@ -16,7 +16,7 @@ from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, newest_me
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.patroni import CONFIG_KEY, INITIALIZE_KEY
+from requorum.etcd.storage.patroni import MEMBERS, PatroniCluster, PatroniFinder
 from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
@@ -95,11 +95,15 @@ class SnapshotStore:
         return any(one and one.key.startswith(KUBERNETES_PREFIXES) for one in first)
 
     @property
-    def has_patroni(self) -> bool:
-        """Whether it has the permanent keys of a Patroni cluster."""
-        keys = self._index.locations
-        wanted = (one.key.removesuffix(INITIALIZE_KEY) + CONFIG_KEY for one in keys.ending_with(INITIALIZE_KEY))
-        return any((found := keys.first(key)) and found.key == key for key in wanted)
+    def patroni(self) -> tuple[PatroniCluster, ...]:
+        """The Patroni clusters that keep their state in it."""
+        finder = PatroniFinder()
+        for location in self._index.locations.matching(MEMBERS, b"/config"):
+            finder.add_key(location.key, self._read(location).value)
+        for key in finder.wanted_keys:
+            for one in self.between(key, key + b"\0"):
+                finder.add_key(key, one.value)
+        return finder.clusters
 
     @property
     def last_record(self) -> int:
@@ -132,11 +136,13 @@ class SnapshotStore:
 
     def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:
         """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty bound is no bound."""
-        for one in self._index.locations.between(start or b"\0", end):
-            page, index = divmod(one.place, 1 << _INDEX_BITS)
-            found = parse(self._items_of(page)[index][2])
-            number = found.number
-            yield KeyValue(one.key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+        return map(self._read, self._index.locations.between(start or b"\0", end))
+
+    def _read(self, location: Location) -> KeyValue:
+        page, index = divmod(location.place, 1 << _INDEX_BITS)
+        found = parse(self._items_of(page)[index][2])
+        number = found.number
+        return KeyValue(location.key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
 
     @property
     def _bump_record(self) -> int:
@@ -214,9 +220,12 @@ class KeyIndex:
             yield from map(Location._make, rows)
             start = rows[-1][0] + b"\0"
 
-    def ending_with(self, suffix: bytes) -> list[Location]:
-        """Return the first batch of keys that end with `suffix`."""
-        return [Location(*row) for row in self._select(f"substr(key, -{len(suffix)}) = ?", (suffix,), _BATCH)]
+    def matching(self, part: bytes, suffix: bytes) -> Iterator[Location]:
+        """Yield the keys that contain `part` or end with `suffix`."""
+        condition, last = f"key > ? AND (instr(key, ?) OR substr(key, -{len(suffix)}) = ?)", b""
+        while rows := self._select(condition, (last, part, suffix), _BATCH):
+            yield from map(Location._make, rows)
+            last = rows[-1][0]
 
     def _select(self, condition: str, values: tuple[bytes, ...], limit: int) -> list[Any]:
         with self._using():

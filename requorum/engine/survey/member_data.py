@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -21,7 +21,7 @@ from requorum.etcd.storage.expected_state import Prediction, predict
 from requorum.etcd.storage.key_digests import KeyDigests, read_digests
 from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_leases
 from requorum.etcd.storage.startup import Startup, is_self_contained
-from requorum.etcd.storage.wal.log import Entries, Log
+from requorum.etcd.storage.wal.log import Entry, Log
 from requorum.etcd.versions import capabilities
 from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
@@ -141,13 +141,16 @@ def _with_obstacle(data: DataDir, startup: Startup, obstacle: str) -> DataDir:
     return replace(data, error=error)
 
 
-def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> ExpectedState:
+def compute_expected_state(
+    remote: Remote, facts: HostFacts, data: DataDir, commit: int, added: Sequence[Entry] = ()
+) -> ExpectedState:
     """Return what a sandbox etcd must show after a stopped member's WAL has been committed up to index `commit`.
 
-    The database is fetched only in the rare cases that `pending_writes` lists.
+    The entries in `added` will be appended first. The database is fetched only in the rare cases that `pending_writes` lists.
     Raises DataError if no prediction is possible, and RemoteError if the WAL or the database cannot be fetched.
     """
-    with _unapplied(remote, facts, data, commit) as found:
+    with _unapplied(remote, facts, data, commit) as read:
+        found = replace(read, entries=_Extended(read.entries, added)) if added else read
         snap, _, name = found.database.rpartition("/")
         db = read_database(remote, snap, read_db(), name)
         pending = pending_writes(db, found.entries, commit, facts.machine.etcd_version)
@@ -179,10 +182,22 @@ def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDi
 
 
 @dataclass(frozen=True)
+class _Extended:
+    """A WAL's entries after others have been appended. As in etcd, those replace any with the same or a higher index."""
+
+    entries: Iterable[Entry]
+    added: Sequence[Entry]
+
+    def __iter__(self) -> Iterator[Entry]:
+        yield from (entry for entry in self.entries if entry.index < self.added[0].index)
+        yield from self.added
+
+
+@dataclass(frozen=True)
 class _Unapplied:
     """The WAL entries that etcd will apply at its next start, and the database to which it will apply them."""
 
-    entries: Entries
+    entries: Iterable[Entry]
     sha256: str
     """The checksum of the records in the newest segment."""
     database: str

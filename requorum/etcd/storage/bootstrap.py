@@ -15,6 +15,7 @@ from zlib import crc32
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import as_varint, parse
+from requorum.etcd.storage.wal.removal import OWN_REQUEST
 
 HOUSEKEEPING = frozenset({1, 10, 100, 1300, 1301, 1302})
 """The fields of InternalRaftRequest that write no key: ID, header, cluster and member attributes, and alarms.
@@ -95,9 +96,16 @@ class BootstrapDetector:
     """The start of the etcd process that created the first sample with a request ID."""
     announced: set[int] = field(default_factory=set)
     """The members that have announced their name and client URLs, which they do at every start."""
+    removal_index: int = 0
+    """Where a recovery has appended deletions of its own; 0 if it has not, or if a leader has written since."""
 
     def visit(self, index: int, term: int, kind: int, data: bytes) -> None:
         """Process the next entry."""
+        if not kind and data.startswith(OWN_REQUEST):  # An old peer may have another entry here, so it is no sample.
+            self.removal_index, self.wrote = self.removal_index or index, True
+            return
+        if not kind:
+            self.removal_index = 0
         if index % EVERY == 0 or index <= EVERY:
             self.samples[index] = (term, crc32(data))
             start = 0 if kind else _process_start(data)

@@ -11,7 +11,6 @@ from requorum.etcd.storage.bootstrap import BootstrapDetector
 from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.membership import bootstrap_entries, membership, rejected
-from requorum.etcd.storage.patroni import has_patroni_write
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail, read_tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -69,8 +68,8 @@ class DataDir:
     """How many entries above the consistent index may raise the revision; None if they were not counted."""
     is_kubernetes: bool = False
     """The WAL segments that were read have a write to a key of Kubernetes."""
-    has_patroni: bool = False
-    """They have a write by Patroni."""
+    removal_index: int = 0
+    """See `BootstrapDetector.removal_index`."""
     user_keys: tuple[str, ...] = ()
     """The first keys that a user may have written. They are searched only if the WAL was read from its first entry."""
     is_bare_control_plane: bool = False
@@ -161,6 +160,15 @@ class DataDir:
         return min(own, key=lambda change: change.index, default=None)
 
     @property
+    def has_removal(self) -> bool:
+        """Whether the last requests are a recovery's own deletions, and are committed."""
+        return not self.error and 0 < self.removal_index <= (self.commit or 0)
+
+    def before_removal(self, index: int) -> int:
+        """Return an index, or the one before a recovery's own deletions if that is lower. No client has written those."""
+        return min(index, self.removal_index - 1) if self.removal_index else index
+
+    @property
     def has_tail(self) -> bool:
         """Whether there are entries that must be kept and that `--force-new-cluster` would discard."""
         return not self.error and self.last_keepable_index > (self.commit or 0)
@@ -232,7 +240,7 @@ class DataDir:
         """
         if self.log is None or self.db is None or not self.has_bootstrap_entries:
             return False
-        last = self.log.last_index
+        last = self.before_removal(self.log.last_index)
         return last == len(bootstrap_entries(self._changes)) and self.db.revision > 1 + last
 
     @property
@@ -422,7 +430,7 @@ def inspect_data(
         announced=frozenset(detector.announced),
         unapplied_writes=unapplied_writes,
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
-        has_patroni=any(has_patroni_write(content) for _, content in segments),
+        removal_index=detector.removal_index,
         user_keys=writes.keys,
         is_bare_control_plane=not problems and is_all_in_wal and writes.has_own_objects and not writes.keys,
     )

@@ -1,24 +1,120 @@
-"""Recognize Patroni's data in a WAL or among a snapshot's keys, whatever its namespace and scope are."""
+"""Recognize Patroni's clusters among keys and WAL entries, whatever their namespace, scope and Citus group are."""
 
 from __future__ import annotations
 
-from requorum.etcd.storage.control_plane import TAIL_BYTES
-from requorum.etcd.storage.wal.decode import Content, Padded, release
+import json
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
 
-INITIALIZE_KEY, CONFIG_KEY = b"/initialize", b"/config"
-"""The ends of two keys that every Patroni cluster has. Neither expires."""
+from requorum.etcd.storage.protobuf import parse
+from requorum.etcd.storage.requests import V2, Operation, Put, Request, Txn, read_request
 
-_MEMBER_KEY, _MEMBER_VALUE = b"/members/", b'"conn_url":'
-_MAX_DISTANCE = 300
-"""The bytes that may lie between those two: a node's name, and the start of its value."""
+STALE_KEYS = ("leader", "sync", "failover", "failsafe", "config")
+"""The keys that decide which node may be the primary. Patroni's next leader writes them again.
+
+The others stay. `members/` tells a node whom to compare itself with, `status` and `history` can only rule a node out, and
+without `initialize` an empty node would create a new database.
+"""
+MEMBERS, MEMBER_VALUE = b"/members/", b'"conn_url":'
+"""Parts of the key and of the value with which a node reports its state."""
+
+_DEFAULT_TIMES = {"loop_wait": 10, "retry_timeout": 10}
+_V2_ROOT, _V2_VALUE = "/1", 4
 
 
-def has_patroni_write(segment: Content) -> bool:
-    """Return whether one of the last requests in a segment is a Patroni node's report of its state, in v2 or v3."""
-    end = segment.zeros_from if isinstance(segment, Padded) else len(segment)
-    at = max(0, end - TAIL_BYTES)
-    while (at := segment.find(_MEMBER_VALUE, at + 1, end)) > 0:
-        if _MEMBER_KEY in segment[max(0, at - _MAX_DISTANCE) : at]:
-            break
-    release(segment)
-    return at > 0
+@dataclass(frozen=True, slots=True)
+class PatroniCluster:
+    """One Patroni cluster or Citus group, as etcd's data describes it."""
+
+    prefix: bytes
+    """Such as `/service/orders`."""
+    is_v2: bool = False
+    nodes: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The URL of each node's REST API, by name; empty if only the name is known."""
+    has_leader: bool = False
+    cycle_seconds: int = 30
+    """The longest time for which a node acts on what it has read: `loop_wait` and twice `retry_timeout`."""
+
+    @property
+    def label(self) -> str:
+        """The prefix, for messages."""
+        return repr(self.prefix)[2:-1] + " (v2)" * self.is_v2
+
+    @property
+    def stale_keys(self) -> list[bytes]:
+        """The keys to remove. Not all of them need exist."""
+        return [self.prefix + b"/" + name.encode() for name in STALE_KEYS]
+
+
+class PatroniFinder:
+    """Collects clusters from keys and later writes. Deletions are ignored, since a node that has left may still have data."""
+
+    def __init__(self, known: Iterable[PatroniCluster] = ()) -> None:
+        self._found = {(one.prefix, one.is_v2): one for one in known}
+
+    @property
+    def clusters(self) -> tuple[PatroniCluster, ...]:
+        """Those that name a node. The data of any other cannot favour one."""
+        return tuple(one for _, one in sorted(self._found.items()) if one.nodes)
+
+    @property
+    def wanted_keys(self) -> list[bytes]:
+        """The keys that say more about the prefixes found so far."""
+        return [key for one in self._found.values() for key in one.stale_keys]
+
+    def add_key(self, key: bytes, value: bytes, *, is_v2: bool = False) -> None:
+        """Process a key. Only a node's report or Patroni's settings establish that a prefix is Patroni's."""
+        prefix, _, name = key.rpartition(b"/")
+        fields = json_object(value)
+        is_report = (prefix + b"/").endswith(MEMBERS) and {"conn_url", "api_url"} <= fields.keys()
+        is_config = name == b"config" and not {"loop_wait", "synchronous_mode", "failsafe_mode"}.isdisjoint(fields)
+        prefix = prefix.rpartition(b"/")[0] if is_report else prefix
+        if not (is_report or is_config or (prefix, is_v2) in self._found):
+            return
+        one = self._found.get((prefix, is_v2), PatroniCluster(prefix, is_v2))
+        if is_report:
+            one = replace(one, nodes={**one.nodes, name.decode(errors="replace"): str(fields["api_url"])})
+        elif name == b"config":
+            one = replace(one, cycle_seconds=_seconds(fields, "loop_wait") + 2 * _seconds(fields, "retry_timeout"))
+        elif name == b"failsafe":
+            one = replace(one, nodes={**{node: str(url) for node, url in fields.items()}, **one.nodes})
+        elif name == b"leader":
+            one = replace(one, has_leader=True)
+        elif name in (b"sync", b"failover") and (node := fields.get("leader") or fields.get("member")):
+            one = replace(one, nodes={str(node): "", **one.nodes})
+        self._found[prefix, is_v2] = one
+
+    def add_entry(self, data: bytes, *, is_applied: bool = False) -> None:
+        """Process a normal WAL entry. If the database has applied it, only a v2 write counts. Raises DataError."""
+        if MEMBER_VALUE not in data and not any(prefix in data for prefix, _ in self._found):
+            return
+        request = read_request(data)
+        if isinstance(request, V2) and request.method == "PUT":
+            self.add_key(request.path.removeprefix(_V2_ROOT).encode(), parse(data).bytes(_V2_VALUE), is_v2=True)
+        elif not is_applied:
+            self._add_request(request)
+
+    def _add_request(self, request: Request | Operation) -> None:
+        if isinstance(request, Put):
+            self.add_key(request.key, request.value)
+        elif isinstance(request, Txn):
+            for operation in (*request.success, *request.failure):
+                self._add_request(operation)
+
+
+def json_object(text: bytes) -> dict[str, Any]:
+    """Return the fields of a JSON object; none for anything else."""
+    try:
+        found = json.loads(text)
+    except (ValueError, RecursionError):
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+def _seconds(config: Mapping[str, Any], name: str) -> int:
+    try:
+        return max(1, math.ceil(float(config[name])))
+    except (KeyError, ValueError, TypeError, OverflowError):
+        return _DEFAULT_TIMES[name]

@@ -50,6 +50,18 @@ def as_varint(value: int) -> bytes:
     return bytes([*out, value])
 
 
+def encode_field(tag: int, value: int | bytes) -> bytes:
+    """Encode one field of a message."""
+    if isinstance(value, int):
+        return as_varint(tag << 3) + as_varint(value)
+    return as_varint(tag << 3 | BYTES) + as_varint(len(value)) + value
+
+
+def encode(*values: int | bytes) -> bytes:
+    """Encode a message whose fields are numbered from 1."""
+    return b"".join(encode_field(tag, value) for tag, value in enumerate(values, 1))
+
+
 def signed(value: int) -> int:
     """Interpret a varint as a signed 64-bit number. Clients may choose negative lease IDs, for example."""
     return value - (1 << 64) if value >> 63 else value

@@ -1,40 +1,156 @@
-"""Patroni is recognized in the data, and the operator is warned if its keys may be outdated."""
+"""Patroni is recognized in the data, its outdated keys are removed, and an unsafe election needs a decision."""
 
 from __future__ import annotations
 
+import json
+import subprocess
+import threading
 from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.patroni import TASK, WARNING
+from requorum.decisions import Decisions
+from requorum.diagnosis.patroni import check_election
+from requorum.diagnosis.verdict.survivor import candidates
+from requorum.engine import patroni
+from requorum.engine.run import Run
 from requorum.engine.snapshots.store import KeyIndex
-from requorum.etcd.storage.patroni import INITIALIZE_KEY, has_patroni_write
+from requorum.etcd.storage.data_dir import inspect_data
+from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
+from requorum.etcd.storage.protobuf import encode, encode_field
+from requorum.etcd.storage.requests import V2, Delete, Txn, read_request
+from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.storage.wal.removal import committed_records, removal_requests
+from requorum.facts.patroni import NodeState, parse_states, search_command, states_command
 from requorum.procedures.consequences import membership_changes
 from tests.unit.builders import data, emptied, inventory, members, stopped
 from tests.unit.engine.test_bump import decided
+from tests.unit.etcd.wal_writer import FIRST, Writer
+
+REPORT = b'{"conn_url":"postgres://a","api_url":"url"}'
+CLUSTER = PatroniCluster(b"/db/orders", nodes={name: name for name in "abc"}, has_leader=True)
+REPLICA = NodeState(timeline=2, position=100, is_streaming=True)
+DEMOTED = NodeState(timeline=2, position=100, followers=frozenset("b"))
 
 
-@pytest.mark.parametrize(("key", "expected"), [(b"/db/orders/members/pg-1", True), (b"/registry/pods/db/pg-1", False)])
-def test_report_of_a_node_is_recognized_in_the_wal(key: bytes, expected: bool) -> None:
-    assert has_patroni_write(b"record" + key + b'\x12\x70{"conn_url":"postgres://pg-1"}' + bytes(64)) is expected
+def bash(script: str) -> str:
+    return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False, timeout=30).stdout
 
 
-def test_keys_of_a_snapshot_are_found_by_their_end() -> None:
-    keys = [b"\0\xff/initialize", b"/a/initialized", b"e"]
-    index = KeyIndex((key, number, 0, 1) for number, key in enumerate(keys))
-    assert [one.key for one in index.ending_with(INITIALIZE_KEY)] == keys[:1]
+def test_clusters_are_found_in_keys_and_entries() -> None:
+    finder = PatroniFinder()
+    finder.add_key(b"/citus/1/members/a", REPORT)
+    finder.add_key(b"/citus/1/config", b'{"loop_wait":5,"retry_timeout":"x"}')
+    finder.add_key(b"/citus/1/failsafe", b'{"b":"other"}')
+    finder.add_entry(encode_field(4, encode(b"/citus/1/leader", b"a")))
+    finder.add_entry(encode(1, b"PUT", b"/1/old/members/a", REPORT), is_applied=True)
+    finder.add_entry(encode_field(4, encode(b"/removed/members/a", REPORT)), is_applied=True)
+    finder.add_key(b"/retired/config", b'{"loop_wait":5}')
+    for key, value in {
+        b"/app/members/a": b"[]",
+        b"/app/config": b"\xff",
+        b"/app/leader": b"a",
+        b"/pod": REPORT,
+    }.items():
+        finder.add_key(key, value)
+    assert finder.clusters == (
+        PatroniCluster(b"/citus/1", False, {"a": "url", "b": "other"}, True, 25),
+        PatroniCluster(b"/old", True, {"a": "url"}),
+    )
+
+
+def test_every_matching_key_of_a_snapshot_is_found() -> None:
+    wanted = [b"\0\xff/config", *(b"/a/members/%04d" % number for number in range(2500))]
+    index = KeyIndex((key, number, 0, 1) for number, key in enumerate([*wanted, b"/a/configs", b"e"]))
+    assert [one.key for one in index.matching(b"/members/", b"/config")] == wanted
 
 
 @pytest.mark.parametrize(
-    ("voters", "has_patroni", "bump", "is_warned"),
-    [(3, True, None, True), (3, True, True, True), (3, False, None, False), (2, True, None, False)],
-    ids=["possible loss", "despite a bump", "other clients", "nothing lost"],
+    ("database", "answer"), [(b"\0/a/members/b\x10\n\xff" + REPORT, ""), (b"/pods/a" + REPORT, "no\n"), (None, "")]
 )
-def test_warning_follows_the_possible_loss(
-    tmp_path: Path, voters: int, has_patroni: bool, bump: bool | None, is_warned: bool
+def test_search_denies_only_what_it_has_read(tmp_path: Path, database: bytes | None, answer: str) -> None:
+    (tmp_path / FIRST).write_bytes(bytes(100))
+    if database:
+        (tmp_path / "db").write_bytes(database)
+    assert bash(search_command(str(tmp_path), str(tmp_path), 2)) == answer
+
+
+def test_nodes_are_asked_for_their_state() -> None:
+    class FakePatroni(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            assert self.path == "/patroni"
+            self.send_response(200)
+            self.end_headers()
+            state = {"role": "replica", "timeline": 2, "xlog": {"received_location": 100, "replayed_location": 90}}
+            self.wfile.write(json.dumps({**state, "replication": [{"application_name": "b"}]}).encode())
+
+    with HTTPServer(("127.0.0.1", 0), FakePatroni) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        urls = ["", "http://no name/patroni", f"http://127.0.0.1:{server.server_port}/patroni"]
+        assert "no name" not in states_command(urls)
+        assert parse_states(bash(states_command(urls)) + "0 \n1 e30=\n", urls) == {urls[2]: DEMOTED}
+
+
+@pytest.mark.parametrize(
+    ("states", "is_safe"),
+    [
+        pytest.param({"a": DEMOTED, "b": REPLICA, "c": NodeState(1, 50)}, True, id="all respond"),
+        pytest.param({"a": DEMOTED, "b": REPLICA}, True, id="a replica is missing"),
+        pytest.param({"a": replace(DEMOTED, is_leader=True)}, True, id="failsafe primary"),
+        pytest.param({}, False, id="none responds"),
+        pytest.param({"a": DEMOTED}, False, id="minority"),
+        pytest.param({"a": NodeState(), "b": NodeState(2, 90), "c": NodeState(2, 90)}, False, id="primary is down"),
+        pytest.param({"a": DEMOTED, "b": replace(REPLICA, is_cascading=True)}, False, id="only a cascade"),
+        pytest.param({"a": DEMOTED, "b": REPLICA, "c": NodeState(1, 200)}, False, id="old timeline is longer"),
+        pytest.param({"a": DEMOTED, "b": REPLICA, "c": NodeState(1, 50, True)}, False, id="former primary runs"),
+        pytest.param({"a": replace(DEMOTED, position=101, may_promote=False), "b": REPLICA}, False, id="nofailover"),
+    ],
+)
+def test_unsafe_election_needs_a_decision(states: dict[str, NodeState], is_safe: bool) -> None:
+    flags = [str(problem.decisions) for problem in check_election(CLUSTER, states, "etcd-0")]
+    assert flags == ([] if is_safe else ["--accept-failover"])
+
+
+def test_appended_removal_does_not_raise_the_survivors_rank() -> None:
+    requests = removal_requests([b"/a/leader"], [b"/b/leader"])
+    assert list(map(read_request, requests)) == [Txn((), (Delete(b"/a/leader", b""),), ()), V2("DELETE", "/1/b/leader")]
+    wal, db = Writer(), data(0, members(0, 1, 2)).db
+    assert db is not None
+    wal.entry(1, 2)
+    wal.state(2, 1)
+    records = committed_records([Entry(index, 2, 0, one) for index, one in enumerate(requests, 2)], 1000, wal.crc)
+    before, after = (
+        inspect_data([(FIRST, wal.content + more + bytes(4096))], replace(db, consistent_index=1))
+        for more in (b"", records)
+    )
+    assert (before.has_removal, after.has_removal, after.commit) == (False, True, 3)
+    assert dict(before.samples) == dict(after.samples)
+    one, other = candidates([stopped(0, before), stopped(1, after)], keep_tail=True)
+    assert one.rank == other.rank
+
+
+def outage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, voters: int = 3) -> Run:
+    monkeypatch.setattr(patroni, "_read_clusters", lambda remote, facts: (CLUSTER,))
+    survivor = stopped(0, data(0, members(*range(voters))))
+    return decided(tmp_path, inventory(voters), survivor, *map(emptied, range(1, voters)))
+
+
+@pytest.mark.parametrize(("voters", "may_lose"), [(3, True), (2, False)])
+def test_keys_are_removed_only_if_writes_may_be_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, voters: int, may_lose: bool
 ) -> None:
-    survivor = stopped(0, replace(data(0, members(*range(voters))), has_patroni=has_patroni))
-    run = decided(tmp_path, inventory(voters), survivor, *map(emptied, range(1, voters)), bump_revision=bump)
-    assert (("Patroni", WARNING) in membership_changes(run)) is is_warned
-    assert (TASK in run.client_manual_tasks()) is is_warned
+    run = outage(tmp_path, monkeypatch, voters)
+    run.decide(Decisions.parse(["--accept-failover"]))
+    run.diagnosis = patroni.add_patroni(run)
+    assert ("/db/orders" in dict(membership_changes(run)).get("Patroni", "")) is may_lose
+
+
+def test_runbook_without_the_steps_claims_no_removal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    run = outage(tmp_path, monkeypatch)
+    monkeypatch.setattr(patroni, "STEPS_FILE", "test_missing.py")
+    [problem] = patroni.add_patroni(run).problems
+    run.decide(problem.decisions)
+    found = patroni.add_patroni(run)
+    assert (problem.code, found.acts, found.patroni) == ("patroni-keys-remain", True, ())

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import BinaryIO
 
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.etcd.storage.protobuf import BYTES, as_varint, parse
+from requorum.etcd.storage.protobuf import encode, parse
 from requorum.etcd.storage.wal.conf_change import CONF_CHANGE, KINDS, read_changes
 from requorum.etcd.storage.wal.log import METADATA, SNAPSHOT, Entry
 from requorum.etcd.storage.wal.segment import CRC, ENTRY, crc32c, encode_record, state_record
@@ -56,14 +56,14 @@ def write_sandbox_log(file: BinaryIO, entries: Iterable[Entry], *, is_restored: 
     writer, token = _Writer(file), uuid.uuid4().hex
     ids = {name: initial_member_id([url], token) for name, url in PEERS.items()}
     writer.add_record(CRC, b"")
-    writer.add_record(METADATA, _message(ids[NAME], initial_cluster_id(ids.values())))
-    writer.add_record(SNAPSHOT, _message(0, 0))
+    writer.add_record(METADATA, encode(ids[NAME], initial_cluster_id(ids.values())))
+    writer.add_record(SNAPSHOT, encode(0, 0))
     for name, url in PEERS.items():
         member = json.dumps({"id": ids[name], "peerURLs": [url], "name": name}).encode()
-        writer.add_entry(CONF_CHANGE, _message(0, KINDS.index("add"), ids[name], member))
+        writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("add"), ids[name], member))
     if is_restored:
-        voters = b"".join(map(_message, sorted(ids.values())))
-        writer.add_record(SNAPSHOT, _message(writer.index, _TERM, voters))
+        voters = b"".join(map(encode, sorted(ids.values())))
+        writer.add_record(SNAPSHOT, encode(writer.index, _TERM, voters))
     count = last_index = 0
     members: set[int] = set()
     for entry in entries:
@@ -72,7 +72,7 @@ def write_sandbox_log(file: BinaryIO, entries: Iterable[Entry], *, is_restored: 
             members.update(one.node_id for one in read_changes(entry.index, entry.term, entry.type, entry.data))
         elif entry.data and _ABOUT_THE_CLUSTER.isdisjoint(parse(entry.data).repeated):
             writer.add_entry(0, entry.data)
-    writer.add_entry(CONF_CHANGE, _message(0, KINDS.index("remove"), ids[NAME]))
+    writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("remove"), ids[NAME]))
     file.write(state_record(_TERM, 0, writer.index, writer.crc))
     return SandboxLog(file.tell(), token, ids[NAME], count, last_index, frozenset(members))
 
@@ -89,14 +89,4 @@ class _Writer:
 
     def add_entry(self, kind: int, data: bytes) -> None:
         self.index += 1
-        self.add_record(ENTRY, _message(kind, _TERM, self.index, data))
-
-
-def _message(*values: int | bytes) -> bytes:
-    """Encode a protobuf message whose fields are numbered from 1."""
-    return b"".join(
-        as_varint(tag << 3) + as_varint(value)
-        if isinstance(value, int)
-        else as_varint(tag << 3 | BYTES) + as_varint(len(value)) + value
-        for tag, value in enumerate(values, 1)
-    )
+        self.add_record(ENTRY, encode(kind, _TERM, self.index, data))

@@ -68,6 +68,7 @@ def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tup
     run.surveyor = OfflineSurveyor(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("requorum.engine.run.compare_members", lambda remotes, reached: {})
+        patch.setattr("requorum.engine.patroni._read_clusters", lambda remote, facts: ())
         inspection.examine(run)
     return run
 

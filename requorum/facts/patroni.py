@@ -1,0 +1,82 @@
+"""Whether a member's files contain Patroni's data, and what Patroni's nodes say about themselves."""
+
+from __future__ import annotations
+
+import base64
+import re
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from requorum.etcd.storage.patroni import json_object
+
+_URL = re.compile(r"(https?)://(\w[\w.-]*|\[[0-9a-fA-F:.]+\])(?::([0-9]{1,5}))?/patroni", re.ASCII)
+_LEADER_ROLES = ("primary", "master", "standby_leader")
+
+_ASK = r"""#: ask Patroni's nodes for their state
+get() {  # SCHEME HOST PORT. The request has no credentials, and etcd's hosts need not know Patroni's CA.
+  local request=$'GET /patroni HTTP/1.0\r\n\r'
+  if [ "$1" = https ]; then openssl s_client -quiet -connect "$2:$3" <<< "$request"
+  else exec 3<> "/dev/tcp/${2//[][]/}/$3" && echo "$request" >&3 && cat <&3; fi
+}
+export -f get
+ask() { echo "$1 $(timeout 4 bash -c 'get "$@"' - "${@:2}" 2>/dev/null | head -c 65536 | base64 -w0)"; }
+answers=()
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeState:
+    """The answer of a node's REST API."""
+
+    timeline: int = 0
+    position: int = 0
+    """The end of its PostgreSQL WAL; 0 if PostgreSQL is not running."""
+    is_leader: bool = False
+    is_streaming: bool = False
+    followers: frozenset[str] = frozenset()
+    """The nodes that stream from it."""
+    is_cascading: bool = False
+    """It is configured to stream from another replica."""
+    may_promote: bool = True
+
+
+def search_command(snap_dir: str, wal_dir: str, segments: int) -> str:
+    """Return the command that prints `no` if neither the database nor the newest segments have anything of Patroni's."""
+    pattern = '/members/.*"conn_url":|/config.*"(loop_wait|synchronous_mode|failsafe_mode)":'
+    return f"""#: look for Patroni's data
+mapfile -t newest < <(printf '%s\\n' {shlex.quote(wal_dir)}/*.wal | tail -n {segments})
+LC_ALL=C grep -qzE {shlex.quote(pattern)} {shlex.quote(snap_dir)}/*db "${{newest[@]}}"
+[ $? -ne 1 ] || echo no"""
+
+
+def states_command(urls: Sequence[str]) -> str:
+    """Return the command that asks all nodes at once. A URL that Patroni would not have written is left out."""
+    lines = []
+    for number, url in enumerate(urls):
+        if found := _URL.fullmatch(url):
+            scheme, host, port = found.groups("443" if found[1] == "https" else "80")
+            lines.append(f"exec {{fd}}< <(ask {number} {shlex.join((scheme, host, port))}); answers+=($fd)\n")
+    return _ASK + "".join(lines) + 'for fd in "${answers[@]}"; do cat <&$fd; done'
+
+
+def parse_states(output: str, urls: Sequence[str]) -> dict[str, NodeState]:
+    """Return the state of each node that has answered as Patroni does, by URL."""
+    states = {}
+    for line in output.splitlines():
+        with suppress(ValueError, LookupError, TypeError, AttributeError, OverflowError):
+            number, response = line.split()
+            found = json_object(base64.b64decode(response).partition(b"\r\n\r\n")[2])
+            wal, tags = found.get("xlog", {}), found.get("tags", {})
+            states[urls[int(number)]] = NodeState(
+                timeline=int(found.get("timeline") or 0),
+                position=max(int(wal.get(f"{kind}location") or 0) for kind in ("", "received_", "replayed_")),
+                is_leader=found["role"] in _LEADER_ROLES,
+                is_streaming=found.get("replication_state") == "streaming",
+                followers=frozenset(one["application_name"] for one in found.get("replication", ())),
+                is_cascading=bool(tags.get("replicatefrom")),
+                may_promote=not (tags.get("nofailover") or found.get("watchdog_failed"))
+                and int(tags.get("failover_priority", 1)) > 0,
+            )
+    return states
