@@ -197,7 +197,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     release, writes = Release(THIRD, tmp_path), fault(lab3)
     release.kill(lab3, after=reversible)
     aborted = run(lab3, "--abort")
-    assert (aborted.exit, aborted.summary["outcome"], left_behind(lab3)) == (0, "aborted", []), aborted.output
+    assert (aborted.exit, aborted.summary["class"], left_behind(lab3)) == (0, "aborted", []), aborted.output
     killed = release.kill(lab3, after=final)
     done = run(lab3)
     assert (done.exit, done.summary["recovery"]) == (0, killed.folder.name), done.output
