@@ -13,14 +13,16 @@ from requorum.audit.records import SnapshotGiven
 from requorum.audit.terms import RECOVERY, RESTORE
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
-from requorum.diagnosis.restore.found_snapshots import describe_found
+from requorum.diagnosis.restore.found_snapshots import describe_found, with_advice, without_call_for_snapshot
 from requorum.diagnosis.restore.preflight import bump_for_restore
 from requorum.diagnosis.restore.records import without_markers
 from requorum.diagnosis.restore.versions import check_versions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import lines
 from requorum.engine.backups.configuration import advise_unpacking
 from requorum.engine.run import Run
+from requorum.engine.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 from requorum.engine.snapshots.restore_survey import compare_hosts
 from requorum.engine.snapshots.search import search_backups, search_bucket, suggest_snapshots
 from requorum.engine.snapshots.source import SnapshotSource
@@ -152,11 +154,23 @@ class RestoreProcedure(Procedure):
             remotes = [run.remotes[name] for name in run.reached]
             return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
         if restore is None or found.snapshot is None:
-            return found
+            return self._with_alternative(found)
         bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, found.snapshot)
         if not run.own_markers:
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
         return replace(found, restore=restore, bump=bump)
+
+    def _with_alternative(self, found: Diagnosis) -> Diagnosis:
+        """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
+        run, problems = self.run, self._source.result()[1] if self._source else ()
+        damage = next((one for one in found.problems if one in problems and one.code in DAMAGE_CODES), None)
+        if damage is None or any(marker.restore for marker in run.own_markers):
+            return found
+        ids = set(filter(None, map(own_id, run.reached.values())))
+        remotes = {name: run.remotes[name] for name in run.reached}
+        given, revision = run.options[RESTORE_OPTION], run.options.get(REVISION_OPTION, "")
+        advice = offer_alternative(given, run.inventory, remotes, run.folder.parent, ids, revision)
+        return with_advice(without_call_for_snapshot(found), damage, advice)
 
     def applies(self) -> bool:
         """Return whether a restore begins or is unfinished."""

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest
 
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.snapshots.alternatives import offer_alternative
 from requorum.etcd.storage.backend import read_image
+from requorum.procedures.restore import RestoreProcedure
 from tests.unit.engine.backups.test_store import inventory, write
 from tests.unit.engine.replay.fake_hosts import FakeRemote
 from tests.unit.engine.snapshots.test_search import LATER, REVISION
 from tests.unit.engine.snapshots.test_source import GOOD
+from tests.unit.plugin.output.test_restore import restoring
 
 IDS = {member.id for member in read_image(GOOD).members}
 
@@ -39,3 +43,16 @@ def test_the_highest_revision_up_to_the_requested_one_is_offered(tmp_path: Path)
     advice = offer(tmp_path, given, {1}, str(REVISION))
     assert advice.endswith(f"--restore {older} --to-revision {REVISION}")
     assert "Check that it is from this cluster" in advice
+
+
+def test_the_refusal_ends_with_the_command(tmp_path: Path) -> None:
+    run, intact = restoring(tmp_path), write(tmp_path / "nightly/1.db", GOOD, 2)
+    backup = replace(run.inventory.backup, directory=PurePosixPath(tmp_path / "host"), to=tmp_path / "to")
+    run.inventory, run.folder = replace(run.inventory, backup=backup), tmp_path / "runs/r1"
+    run.remotes = {name: FakeRemote(name, lambda _: None) for name in run.reached}
+    run.options = {"restore": str(write(tmp_path / "nightly/2.db", GOOD[:9000], 1))}
+    procedure = RestoreProcedure(run)
+    procedure.prepare()
+    found = procedure.conclude(procedure.diagnose(diagnose(run.inventory, run.survey)))
+    assert [problem.code for problem in found.problems] == ["snapshot-damaged", "no-usable-data"]
+    assert found.advice[-1].endswith(f"--restore {intact}")
