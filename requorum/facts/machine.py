@@ -71,8 +71,11 @@ if [ -z "$etcd" ] && of_image "$shown"; then  # no container is running, so read
 """
     # The host's own etcd may be another version, so it counts only if the recovery has to use it.
     + f"""  [ -n "$etcd" ] || [ ! -e {NO_TOOLS} ] || {{ etcd=$(etcd_version "$(type -P etcd)"); from=${{etcd:+host}}; }}
+fi
+# Nor do the host's other programs count, because a recovery extracts those of the image.
+is_replaced() {{ [[ -n $etcd && ! -e $binary && ! -e {NO_TOOLS} && $1 != "$2" ]] && of_image "$shown"; }}
 """
-    + r"""fi
+    + r"""! is_replaced "$etcdctl" "$etcdctl_path" || etcdctl=
 [ -z "$etcdctl" ] || client=$(ETCDCTL_API=3 "$etcdctl" version 2>/dev/null)
 [[ $client == *'etcdctl version: '* ]] || client=
 client=${client#*'etcdctl version: '}; client=${client%%$'\n'*}
@@ -80,7 +83,7 @@ if [ -z "$client$from" ] && [ ! -e "$etcdctl" ] && [ ! -e "$binary" ] && of_imag
   client=$etcd  # both come from one image, and a crash-looping container may be gone before etcdctl is asked
 fi
 utility=
-etcdutl=$(tool etcdutl) && utility=$("$etcdutl" version 2>/dev/null)
+etcdutl=$(tool etcdutl) && ! is_replaced "$etcdutl" "$etcdutl_path" && utility=$("$etcdutl" version 2>/dev/null)
 [[ $utility == *'etcdutl version: '* ]] || utility=
 utility=${utility#*'etcdutl version: '}; utility=${utility%%$'\n'*}
 [[ -n $from || -e $binary ]] || ! of_image "$shown" || from=assumed
@@ -365,6 +368,12 @@ class Machine:
     tools_assumed: bool = False
     """The image's programs could not be run. Their versions come from its tag or log, and it may have an etcdutl."""
     provisions: Provisions = field(default_factory=Provisions)
+    asked_at: float = field(default=0.0, compare=False)
+    """When the control node asked for `clock`, by its own clock; 0 if that is unknown."""
+
+    def seconds_ahead_of(self, other: Machine) -> float:
+        """Return how far this host's clock is ahead of another's, which may have been read earlier or later."""
+        return self.clock - other.clock - (self.asked_at - other.asked_at if self.asked_at and other.asked_at else 0)
 
     @property
     def data_hidden(self) -> str:

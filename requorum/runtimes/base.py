@@ -81,11 +81,11 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
 
     def program_advice(self, facts: HostFacts) -> ProgramAdvice:
         """Return advice about the image. Installing a package would not help."""
-        own_etcdctl = "The host's etcdctl takes precedence over the image's."
+        install = "Put the etcdctl of etcd's release on the host, and set `etcd.bin_dir` to its directory."
         return ProgramAdvice(
             etcd_remedy=f"Make sure that Docker can run the image {facts.image}.",
-            etcdctl_remedy=f"{own_etcdctl} Fix it or remove it.",
-            v2_etcdctl_remedy=f"{own_etcdctl} Remove it.",
+            etcdctl_remedy=install,
+            v2_etcdctl_remedy=install,
             absence=f"is neither in the image {facts.image} nor on the host",
         )
 

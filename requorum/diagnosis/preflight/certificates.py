@@ -200,7 +200,7 @@ def _check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> I
         yield Problem("openssl-missing", host.name, summary, "Install the openssl package, then rerun.")
     # With a wrong clock, the signer would take its own certificates for expired, and issue some that no peer accepts.
     for other in (reached.values() if order.is_renewal else [host]) if order.authority else ():
-        ahead = reached[order.authority].machine.clock - other.machine.clock
+        ahead = reached[order.authority].machine.seconds_ahead_of(other.machine)
         if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other is host else _MAX_SIGNER_SKEW_SECONDS):
             summary = (
                 f"The clock of {order.authority}, which signs the certificates, differs from its own by {ahead:+.0f} s."

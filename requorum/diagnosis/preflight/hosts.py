@@ -476,7 +476,7 @@ def check_joinable(
     if conf.name == survivor.conf.name and name != survivor.name:
         summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
         problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
-    if abs(skew := joiner.machine.clock - survivor.machine.clock) > MAX_CLOCK_SKEW_SECONDS:
+    if abs(skew := joiner.machine.seconds_ahead_of(survivor.machine)) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
         problems.append(Problem("clock-skew", name, summary, "Synchronize the clocks of both hosts."))
     if not joiner.machine.data_exists and (away := joiner.machine.dangling_link):

@@ -278,17 +278,20 @@ class Surveyor:
         """Run a batch. If it shows that the variables in `bound` were out of date, run it again with the current ones."""
         remote, quick = self.remotes[name], _quick_facts(self.platforms)
 
-        def outputs() -> Mapping[str, Output]:
+        def read() -> HostFacts:
+            asked_at = time.time()
             said = remote.batch(batch, together=quick)
             if "machine" in said and said["machine"].exit in TIMEOUT_EXITS:  # It searches the disks, which may be busy.
+                asked_at = time.time()
                 said |= remote.batch({"machine": batch["machine"]}, seconds=SLOW_MACHINE_SECONDS)
-            return said
+            facts = parse(said)
+            return replace(facts, machine=replace(facts.machine, asked_at=asked_at)) if "machine" in said else facts
 
-        found = parse(outputs())
+        found = read()
         if "conf" in batch:
             remote.variables = found.variables
             if len(batch) > 1 and found.variables != bound:
-                found = parse(outputs())
+                found = read()
         return self._with_remapped_data(found) if "machine" in batch else found
 
     def _commands(self, host: str, source: ConfigSource, *, again: bool) -> dict[str, str]:

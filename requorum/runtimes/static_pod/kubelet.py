@@ -21,6 +21,7 @@ from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
 from requorum.facts.config_files import beside, location
 from requorum.facts.host import HostFacts
+from requorum.facts.names import NAMES
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import FORCE_SHELL, PROXIES
@@ -58,7 +59,7 @@ await_port() {  # waits briefly for the client port, once: etcdctl pauses for a 
   at=${at#*://}
   [ -z "$awaited" ] && [[ $at == *:* ]] && awaited=yes || return 0
   for try in {1..20}; do
-    timeout 1 bash -c ': < "/dev/tcp/${0//[][]/}/$1"' "${at%:*}" "${at##*:}" 2>/dev/null && break
+    dial 1 "${at%:*}" "${at##*:}" 2>/dev/null && break
     sleep 0.05
   done
   return 0
@@ -164,7 +165,7 @@ class RunPod(Start):
 {" && serves" if self.serves else ""}"""
 
     def act(self) -> str:
-        return f"""{_MOVE}{WATCH_LOG}{_AWAIT_PORT}
+        return f"""{_MOVE}{WATCH_LOG}{NAMES}{_AWAIT_PORT}
 {self.define_is_receiving()}trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
 kubelet() {{ systemctl reset-failed {self.node} 2>/dev/null; systemctl $1 {self.node}; }}
 remove_force() {{

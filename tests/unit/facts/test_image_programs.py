@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts import preamble
+from requorum.facts import machine, preamble
 from requorum.facts.containers import DOCKER
-from requorum.facts.runtime import CONTAINER, NODE_UNITS, SERVICE, TOOLS
+from requorum.facts.runtime import CONTAINER, ETCD, FIND, NODE_UNITS, SERVICE, TOOLS
 from requorum.facts.shell import CTL
 from tests.unit.etcd.test_quadlet import quadlet
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
@@ -39,3 +39,9 @@ def test_image_comes_first(tmp_path: Path, unit: str, directory: str) -> None:
 def test_host_comes_before_a_broken_or_foreign_image(tmp_path: Path, script: str, neighbours: list[str]) -> None:
     bound = preamble.variables(quadlet(""), SERVICE, neighbours=neighbours)
     assert host_with(tmp_path, RUNNING, script).run(BOTH, bound).stdout.count("3.3.25") == 2
+
+
+def test_stopped_container_is_not_judged_by_the_hosts_programs(tmp_path: Path) -> None:
+    script = f"{CTL}{FIND}{ETCD}find_runtime; etcd_log() {{ echo etcd Version: 3.6.1; }}\n{machine._VERSIONS}"
+    found = host_with(tmp_path, "/elsewhere").run(script, preamble.variables(quadlet(""), SERVICE))
+    assert found.stdout.split() == ["etcd=3.6.1", "etcd_from=assumed", "etcdctl=3.6.1"]

@@ -64,7 +64,7 @@ def read(version: str, client: str = "3.4.23") -> HostFacts:
         (read("3.5.16"), True, "etcd is 3.5.16 here and 3.4.23 on etcd-1.example.com"),
         (read("3.1.20"), True, "supports etcd 3.2 and later 3.x"),
         (read("", "3.4.23"), True, f"Docker can run the image {POD.manifest.image}"),
-        (read("3.4.23", ""), True, "takes precedence over the image's. Fix it"),
+        (read("3.4.23", ""), True, "set `etcd.bin_dir`"),
     ],
 )
 def test_version_is_checked_once_it_is_known(host: HostFacts, joins: bool, expected: str) -> None:

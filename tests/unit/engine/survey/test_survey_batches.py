@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
@@ -71,7 +71,7 @@ class Counted(LocalShell):
         if script in (leader_loss.COMMAND, crash.COMMAND):
             self.meanwhile.append("crash" if script == crash.COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
-        if "/dev/tcp/" in script:  # the recorded WAL lists members that are on none of these hosts
+        if "\n{ dial " in script:  # the recorded WAL lists members that are on none of these hosts
             self.probes += 1
             return Said(0, "", "")
         known = {raft_snapshot.command(f"{self.data}/member/snap", f"{self.data}/member/wal"): "snapshots"}
@@ -203,3 +203,13 @@ def test_facts_are_read_again_if_the_settings_have_changed_meanwhile() -> None:
     remote.data = Path("/elsewhere")
     assert surveyor.again(facts, "conf", "machine").conf.data_dir == remote.variables["etcd_data_dir"] == "/elsewhere"
     assert remote.calls[2:] == [{"conf", "machine"}] * 2
+
+
+def test_reading_a_host_later_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A host without a container is discovered only after its peers."""
+    surveyor = Surveyor({name(0): healthy()}, "/backup")  # type: ignore[dict-item]
+    first = surveyor.one(name(0)).machine
+    monkeypatch.setattr("time.time", lambda: first.asked_at + 60)
+    later = surveyor.one(name(0)).machine
+    assert round(later.seconds_ahead_of(first)) == -60
+    assert round(replace(later, clock=later.clock + 60).seconds_ahead_of(first)) == 0
