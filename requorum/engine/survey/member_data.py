@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
-from io import BytesIO
 from pathlib import Path
 
 from requorum.engine.snapshots.file import FileImage
@@ -51,12 +51,12 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError, version: 
             data = inspect_data(segments, db, scan)
             is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
         files = _MemberFiles(remote, wal, snap, version)
-        if data.log is None:
+        if (log := data.log) is None:
             return data
         if data.db is not None and not data.has_bootstrap_entries:
             data = replace(data, raft=raft_snapshot.newest(files.listing, data.last_committed))
-        if is_exhausted or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
-            startup = None if data.error else files.predict_startup(data.log, data.consistent_index or 0)
+        if is_exhausted or not (log.needs_more or data.unread_entries or data.lacks_changes):
+            startup = None if data.error else files.predict_startup(log, data.consistent_index or 0)
             if startup and (obstacle := startup.find_obstacle()):
                 return _with_obstacle(data, startup, obstacle) if files.is_still_at(startup.applied) else data
             if is_exhausted or not (startup and startup.falls_back_to_unread):
@@ -114,7 +114,7 @@ class _MemberFiles:
 
     def _is_readable(self, name: str) -> bool:
         if (content := raft_snapshot.whole_file(self.listing, name)) is not None:
-            return raft_snapshot.has_valid_checksum(BytesIO(content))
+            return raft_snapshot.has_valid_checksum(len(content), content)
         try:
             if name.endswith(".db"):
                 read_database(self.remote, self.snap, read_db(), name)
@@ -124,7 +124,8 @@ class _MemberFiles:
         path = f"{self.snap}/{name}"
         try:
             with temp_directory() as directory, fetch_database(self.remote, path, directory).open("rb") as file:
-                return raft_snapshot.has_valid_checksum(file)
+                size, blocks = os.fstat(file.fileno()).st_size, iter(lambda: file.read(1 << 20), b"")
+                return raft_snapshot.has_valid_checksum(size, next(blocks, b""), blocks)
         except DataError as error:  # the transfer has failed, which says nothing about the file
             raise RemoteError(self.remote.name, expected=path, found=str(error), advice="Rerun.") from None
 

@@ -11,8 +11,6 @@ import re
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
-from io import SEEK_END, BytesIO
-from typing import IO
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
@@ -68,16 +66,14 @@ def whole_file(output: str, name: str) -> bytes | None:
     return base64.b64decode(found[2]) if found and int(found[1]) <= _TAIL else None
 
 
-def has_valid_checksum(file: IO[bytes]) -> bool:
-    """Return whether a snapshot is complete and matches its checksum."""
-    head = file.read(_HEAD)
+def has_valid_checksum(size: int, head: bytes, rest: Iterable[bytes] = ()) -> bool:
+    """Return whether a snapshot is complete and matches its checksum. `head` and `rest` are its blocks."""
     try:
-        expected, at = _read_envelope(head, file.seek(0, SEEK_END))
+        expected, at = _read_envelope(head, size)
     except (DataError, IndexError):
         return False
-    file.seek(at)
-    crc = 0
-    while block := file.read(1 << 20):
+    crc = crc32c(head[at:])
+    for block in rest:
         crc = crc32c(block, crc)
     return crc == expected != 0
 
@@ -100,7 +96,7 @@ def read(name: str, size: int, head: bytes, tail: bytes) -> ConfState:
     match = NAME.fullmatch(name)
     if not match:
         raise DataError(f"expected a snapshot like {0:016x}-{0:016x}.snap, found {name!r}")
-    if len(tail) == size and not has_valid_checksum(BytesIO(tail)):
+    if len(tail) == size and not has_valid_checksum(size, tail):
         raise DataError(f"{name} does not match its checksum")
     at = _metadata_offset(head, size) - (size - len(tail))
     if at < 0:
