@@ -1,6 +1,6 @@
-"""Keep steps that were written for the first release working.
+"""Keep steps that were written for an earlier release working.
 
-Nothing here takes effect until an old module path is imported. That import issues one DeprecationWarning and adds the
+Nothing here takes effect until an old module path is imported. A path of the first release issues one DeprecationWarning and adds the
 old names to today's modules and classes. The first release reported findings as strings, so problems are converted.
 
 The tables map old names to today's dotted names. tests/unit/test_compat.py checks them against the released steps.
@@ -18,6 +18,9 @@ from importlib.machinery import ModuleSpec
 from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
+
+MOVED = {"cli.startup": "requorum.imports"}
+"""The modules of later releases whose names are now in another module, unchanged."""
 
 MODULES: dict[str, dict[str, str]] = {
     "ansible": {"AnsibleGroup": "requorum.platforms.ansible.fixture.AnsibleGroup"},
@@ -372,6 +375,8 @@ class _Importer:
         package, _, name = fullname.partition(".")
         if package != "requorum":
             return None
+        if name in MOVED:
+            return ModuleSpec(fullname, self)  # type: ignore[arg-type]
         parent, _, child = name.rpartition(".")
         if name in MODULES and name not in STILL_EXISTING:
             _activate(fullname)
@@ -385,7 +390,10 @@ class _Importer:
 
     def exec_module(self, module: ModuleType) -> None:
         """Fill an old module."""
-        _add_old_names(module)
+        if new := MOVED.get(module.__name__.removeprefix("requorum.")):
+            vars(module).update(vars(import_module(new)) | vars(module))
+        else:
+            _add_old_names(module)
 
 
 def _activate(imported: str) -> None:
