@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import edited, empty, stop
+from tests.rehearsal.hazards import edited, empty, firewall, stop
+from tests.rehearsal.meetings import remove_firewall
 from tests.rehearsal.patroni_clusters import PACKAGES, PATRONICTL, Patroni
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_outcome, not_undone, run
@@ -92,6 +94,22 @@ def test_lagging_survivor_with_an_approved_plan(patroni: Patroni) -> None:
     assert json.loads(patroni.value("config"))["maximum_lag_on_failover"] == 7654321
 
 
+def test_survivor_shows_the_old_leader_key_until_it_is_stopped(patroni: Patroni) -> None:
+    lab = patroni.lab
+    lab.lead("etcd-1")
+    firewall(lab, "etcd-0", both_ways=True)
+    firewall(lab, "etcd-0", "reject with tcp reset", port=2379)
+    lab.run("etcd-0", "kill -STOP $(pidof etcd)")
+    switch_over(patroni)
+    lose_data(patroni, LOST)
+    remove_firewall(lab, "etcd-0")
+    since = int(time.time())
+    lab.run("etcd-0", "kill -CONT $(pidof etcd)")
+    log = f"journalctl -u patroni --since @{since}"
+    wait.until(lambda: "Lock owner: etcd-0" in lab.run("etcd-0", log).stdout, "it reads the old key", 60, every=1)
+    assert_recovers(patroni, "lost")
+
+
 def test_synchronous_mode_and_a_killed_recovery(patroni: Patroni) -> None:
     def standby() -> str:
         return json.loads(patroni.value("sync") or "{}").get("sync_standby") or ""
@@ -142,7 +160,7 @@ def test_missing_nodes_need_a_decision(patroni: Patroni) -> None:
     switch_over(patroni)
     lose_data(patroni, LOST)
     patroni.systemctl("restart", *LOST)
-    says = ["The node that was the primary last may be missing", "--accept-failover"]
+    says = ["The node that was the primary last may be missing", "If you agree with this decision", "--accept-failover"]
     assert_outcome(run(lab), exit=6, outcome="refused", verdict="lost", says=says)
     patroni.systemctl("stop", "etcd-0", "etcd-2")
     assert_recovers(patroni, "lost", "--accept-failover")

@@ -233,7 +233,7 @@ def ends_before_force(old: HostFacts, survivor: HostFacts) -> bool:
         return False
     removed_at = min((c.index for c in _forced_changes(survivor) if c.node_id == data.node_id), default=0)
     return (
-        max(data.log.last_index, data.last_committed) < removed_at
+        max(data.log.last_index, data.last_committed) < min({removed_at, *(kept.own_entries - data.own_entries)})
         and _revision(old) <= _revision(survivor)
         and _forced_changes(old) <= _forced_changes(survivor)
         and not (_is_restored(old) or _is_restored(survivor) or survivor.name in old.unrelated_to)

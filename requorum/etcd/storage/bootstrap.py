@@ -98,11 +98,14 @@ class BootstrapDetector:
     """The members that have announced their name and client URLs, which they do at every start."""
     removal_index: int = 0
     """Where a recovery has appended deletions of its own; 0 if it has not, or if a leader has written since."""
+    own_entries: set[int] = field(default_factory=set)
+    """The indexes of all such deletions, including those of earlier recoveries."""
 
     def visit(self, index: int, term: int, kind: int, data: bytes) -> None:
         """Process the next entry."""
         if not kind and data.startswith(OWN_REQUEST):  # An old peer may have another entry here, so it is no sample.
             self.removal_index, self.wrote = self.removal_index or index, True
+            self.own_entries.add(index)
             return
         if not kind:
             self.removal_index = 0

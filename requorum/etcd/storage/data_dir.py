@@ -70,6 +70,8 @@ class DataDir:
     """The WAL segments that were read have a write to a key of Kubernetes."""
     removal_index: int = 0
     """See `BootstrapDetector.removal_index`."""
+    own_entries: frozenset[int] = frozenset()
+    """See `BootstrapDetector.own_entries`."""
     user_keys: tuple[str, ...] = ()
     """The first keys that a user may have written. They are searched only if the WAL was read from its first entry."""
     is_bare_control_plane: bool = False
@@ -431,6 +433,7 @@ def inspect_data(
         unapplied_writes=unapplied_writes,
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
         removal_index=detector.removal_index,
+        own_entries=frozenset(detector.own_entries),
         user_keys=writes.keys,
         is_bare_control_plane=not problems and is_all_in_wal and writes.has_own_objects and not writes.keys,
     )

@@ -125,7 +125,7 @@ def test_appended_removal_does_not_raise_the_survivors_rank() -> None:
         inspect_data([(FIRST, wal.content + more + bytes(4096))], replace(db, consistent_index=1))
         for more in (b"", records)
     )
-    assert (before.has_removal, after.has_removal, after.commit) == (False, True, 3)
+    assert (before.has_removal, after.has_removal, after.commit, after.own_entries) == (False, True, 3, {2, 3})
     assert dict(before.samples) == dict(after.samples)
     one, other = candidates([stopped(0, before), stopped(1, after)], keep_tail=True)
     assert one.rank == other.rank

@@ -78,6 +78,13 @@ def test_wal_shows_that_nothing_is_lost_only_if_it_ends_before_the_forced_start(
     assert not ends_before_force(healthy(1), forced(0, at=101))
 
 
+def test_entry_that_a_recovery_appended_does_not_stand_for_a_write_of_the_old_member() -> None:
+    survivor = forced(0, at=101)
+    assert survivor.on_disk is not None
+    survivor = replace(survivor, data=replace(survivor.on_disk, own_entries=frozenset({100})))
+    assert not ends_before_force(stopped(1), survivor)
+
+
 def test_stopped_ancestor_needs_no_decision(decide: Decide) -> None:
     found = decide(stopped(1), {40: OLD})
     assert (found.acts, found.survivor, found.other_cluster, found.joiners) == (True, name(0), names(1), names(1))
