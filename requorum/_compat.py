@@ -1,7 +1,8 @@
 """Keep steps that were written for an earlier release working.
 
-Nothing here takes effect until an old module path is imported. A path of the first release issues one DeprecationWarning and adds the
-old names to today's modules and classes. The first release reported findings as strings, so problems are converted.
+Nothing here takes effect until an old module path is imported. A path of the first release issues one
+DeprecationWarning and adds the old names to today's modules and classes. That release reported findings as strings,
+so problems are converted.
 
 The tables map old names to today's dotted names. tests/unit/test_compat.py checks them against the released steps.
 """
