@@ -14,7 +14,7 @@ PULL_OPTION = r"""--pull(=|\s+)("(always|newer)"|'(always|newer)'|always|newer)"
 CONTAINERS_CONF = "/etc/containers/containers.conf"
 
 _COMMANDS = r"/^\s*[#;]/d; :a; /\\$/ { N; s/\n\s*[#;].*//; s/\\\n/ /; ba }; /^\s*ExecStart(Pre)?\s*=/p"
-_EDITS = f"s,[[:alnum:]_./]*{PULL_COMMAND},/bin/true ,g; s/{PULL_OPTION}/--pull=missing/g"
+_EDITS = f"s,([[:alnum:]_./][[:alnum:]_./+@-]*)?{PULL_COMMAND},/bin/true ,g; s/{PULL_OPTION}/--pull=missing/g"
 
 WITHOUT_PULLS = rf"""without_pulls() {{  # if unit $1 would pull an image that is present, prints directives against that
   local old new edits={shlex.quote(_EDITS)}

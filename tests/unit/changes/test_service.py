@@ -341,6 +341,7 @@ def test_simulated_enable_starts_etcd_at_boot() -> None:
         ("ExecStart=podman run \\\n# why\n--pull newer etcd", "ExecStart=podman run  --pull=missing etcd"),
         ("ExecStart=sh -c 'docker run --pull=\"always\" etcd'", "ExecStart=sh -c 'docker run --pull=missing etcd'"),
         ("ExecStartPre=-/usr/bin/docker pull etcd\nExecStart=a", "ExecStartPre=-/bin/true etcd\nExecStart=a"),
+        ("ExecStartPre=/opt/docker-27/docker pull etcd\nExecStart=a", "ExecStartPre=/bin/true etcd\nExecStart=a"),
         ("# ExecStartPre=docker pull etcd\nExecStart=docker run --pull=never etcd", ""),
     ],
 )
