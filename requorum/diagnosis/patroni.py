@@ -61,6 +61,9 @@ def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState]) ->
     if winner is not None and (winner.timeline, winner.position) != best:
         return "The node with the latest transactions would not win the election."
     if cluster.has_leader and len(running) == len(cluster.nodes):
+        followers = {name for one in running.values() for name in one.followers}
+        if all(one.is_streaming for one in running.values()) and running.keys() - followers:
+            return "The replicas stream from a node that the recovered data does not name."
         return ""
     # Replicas keep streaming from a demoted primary. A minority may have been cut off while the others failed over.
     direct = {name for name, one in running.items() if not one.is_cascading}

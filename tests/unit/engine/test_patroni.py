@@ -99,6 +99,12 @@ def test_nodes_are_asked_for_their_state() -> None:
         pytest.param({"a": DEMOTED, "b": REPLICA, "c": NodeState(1, 50)}, True, id="all respond"),
         pytest.param({"a": DEMOTED, "b": REPLICA}, True, id="a replica is missing"),
         pytest.param({"a": replace(DEMOTED, is_leader=True)}, True, id="failsafe primary"),
+        pytest.param(dict.fromkeys("abc", REPLICA), False, id="the primary is newer than the data"),
+        pytest.param(
+            {"a": replace(DEMOTED, is_streaming=True), "b": replace(REPLICA, followers=frozenset("ac")), "c": REPLICA},
+            True,
+            id="the primary follows an old leader key",
+        ),
         pytest.param({}, False, id="none responds"),
         pytest.param({"a": DEMOTED}, False, id="minority"),
         pytest.param({"a": NodeState(), "b": NodeState(2, 90), "c": NodeState(2, 90)}, False, id="primary is down"),
