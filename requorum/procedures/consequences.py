@@ -70,7 +70,8 @@ def patroni_keys(run: Run) -> Iterator[Item]:
     if clusters := run.current_diagnosis.patroni:
         yield "Patroni", patroni.describe_removal(clusters)
     if run.inventory.decisions.accept_failover:
-        yield "Warning", "Patroni may promote a node that lacks transactions, as `--accept-failover` allows."
+        kept = "" if clusters else " Its keys are not removed, and may name a former primary as the leader."
+        yield "Warning", f"Patroni may promote a node that lacks transactions, as `--accept-failover` allows.{kept}"
 
 
 def second_cluster(run: Run) -> Iterator[Item]:
