@@ -68,8 +68,8 @@ def lose_data(patroni: Patroni, hosts: list[str]) -> None:
     wait.until(lambda: not patroni.writable(), "Patroni has demoted the primary", 60, every=0.5)
 
 
-def assert_recovers(patroni: Patroni, verdict: str, *arguments: str) -> Done:
-    done = run(patroni.lab, *arguments)
+def assert_recovers(patroni: Patroni, verdict: str, *arguments: str, inventory: Path | None = None) -> Done:
+    done = run(patroni.lab, *arguments, inventory=inventory)
     assert (done.exit, done.summary["class"], done.summary["verdict"]) == (0, "recovered", verdict), done.output
     wait.until(lambda: bool(patroni.leader() and patroni.writable()), "Patroni has a primary", 90, every=1)
     patroni.lab.run("etcd-0", f"ip rule del {NO_REPLICATION}")
@@ -147,11 +147,12 @@ def test_old_snapshot_of_a_paused_cluster_and_a_killed_restore(patroni: Patroni,
     assert_recovers(patroni, "restore", "--restore", snapshot)
 
 
-def test_replay_to_a_revision_before_a_switchover(patroni: Patroni) -> None:
+def test_replay_to_a_revision_before_a_switchover(patroni: Patroni, tmp_path: Path) -> None:
+    inventory = edited(patroni.lab, tmp_path / "bump.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
     revision = json.loads(patroni.lab.etcdctl("etcd-0", "get key -w json").stdout)["header"]["revision"]
     switch_over(patroni)
-    patroni.lab.etcdctl("etcd-0", "put /registry/pods/default/a bumps-the-revision")
-    assert assert_recovers(patroni, "restore", "--to-revision", str(revision), "--accept-loss").summary["revision_bump"]
+    done = assert_recovers(patroni, "restore", "--to-revision", str(revision), "--accept-loss", inventory=inventory)
+    assert done.summary["revision_bump"]
 
 
 def test_missing_nodes_need_a_decision(patroni: Patroni) -> None:
