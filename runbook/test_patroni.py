@@ -31,7 +31,7 @@ def patroni_survivor(roles: Roles) -> set[str]:
 
 
 @role
-def patroni_restore(roles: Roles) -> set[str]:
+def patroni_restore_once(roles: Roles) -> set[str]:
     """Select the control node if the snapshot has keys of Patroni, and no member has started on it."""
     return set(roles.hosts(Role.CONTROL_NODE)) if roles.diagnosis.patroni else set()
 
@@ -52,7 +52,7 @@ def test_remove_patroni_keys(host: Host, cluster: Cluster) -> None:
     verify_election(patroni)
 
 
-@step(53.5, "Remove Patroni's restored keys", on=patroni_restore, when=RESTORE)
+@step(53.5, "Remove Patroni's restored keys", on=patroni_restore_once, when=RESTORE)
 def test_remove_restored_patroni_keys(cluster: Cluster) -> None:
     """Every member gets the same entry. The snapshot itself is not changed."""
     restoration, patroni = Restoration(cluster), PatroniKeys(cluster)

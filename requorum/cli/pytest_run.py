@@ -66,7 +66,6 @@ If the run is interrupted, repeat the command to resume.
   requorum recover -i prod.yaml
   requorum recover -i prod.yaml --lost etcd-1 --lost etcd-2 --confirm prod
   requorum recover -i prod.yaml --restore snapshot.db
-  requorum recover -i prod.yaml --to-revision 4711
   requorum recover -i prod.yaml --plan-file plan.json --reason INC-1234
 """,
     "abort": """\

@@ -115,8 +115,8 @@ def test_nodes_are_asked_for_their_state() -> None:
     ],
 )
 def test_unsafe_election_needs_a_decision(states: dict[str, NodeState], is_safe: bool) -> None:
-    flags = [str(problem.decisions) for problem in check_election(CLUSTER, states, "etcd-0")]
-    assert flags == ([] if is_safe else ["--accept-failover"])
+    flags = [(problem.code, str(problem.decisions)) for problem in check_election(CLUSTER, states, "etcd-0")]
+    assert flags == ([] if is_safe else [("patroni-election-unsafe", "--accept-failover")])
 
 
 def test_appended_removal_does_not_raise_the_survivors_rank() -> None:

@@ -175,8 +175,8 @@ def test_versions_on_a_host_without_binaries(host: Host) -> None:
     assert host.versions == {"etcd": "", "etcd_from": "", "etcdctl": ""}
     of_image(host, "container")
     assert host.versions == {"etcd": "3.2.26", "etcd_from": "assumed", "etcdctl": "3.2.26"}
-    host.program("/usr/bin/etcdctl", "3.5.16")
-    assert host.versions == {"etcd": "3.2.26", "etcd_from": "assumed", "etcdctl": "3.5.16"}
+    host.program("/usr/bin/etcdctl", "3.5.16")  # The image's etcdctl is preferred to the host's.
+    assert host.versions == {"etcd": "3.2.26", "etcd_from": "assumed", "etcdctl": "3.2.26"}
 
 
 @pytest.mark.parametrize("kind", ["container", "static-pod", "etcd.service"])
