@@ -8,6 +8,7 @@ only if the node that was the primary last takes part.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import lines, rerun_with
@@ -35,10 +36,16 @@ def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
     )
 
 
-def check_election(cluster: PatroniCluster, states: Mapping[str, NodeState], asker: str) -> list[Problem]:
-    """Return a problem unless the node with the latest transactions would win. `asker` has read the states, by URL."""
+def check_election(
+    cluster: PatroniCluster, states: Mapping[str, NodeState], asker: str, *, is_preliminary: bool = False
+) -> list[Problem]:
+    """Return a problem unless the node with the latest transactions would win. `asker` has read the states, by URL.
+
+    While a replica can read an old leader key, it may report that leader's timeline from a cache instead of its own.
+    A preliminary check therefore does not compare the replicas' timelines, and must be repeated once etcd is stopped.
+    """
     running = {name: states[url] for name, url in cluster.nodes.items() if url in states and states[url].position}
-    if not (reason := _describe_risk(cluster, running)):
+    if not (reason := _describe_risk(cluster, running, is_preliminary)):
         return []
     nodes = (
         f"{name!r}: timeline {state.timeline}, WAL position {state.position >> 32:X}/{state.position & 0xFFFFFFFF:X}."
@@ -50,12 +57,15 @@ def check_election(cluster: PatroniCluster, states: Mapping[str, NodeState], ask
     return [Problem("patroni-election-unsafe", "", summary, _BY_HAND, _ACCEPT)]
 
 
-def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState]) -> str:
+def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState], is_preliminary: bool) -> str:
     if not running:
         return "No node reports its WAL position."
     best = max((one.timeline, one.position) for one in running.values())
     if leaders := [one for one in running.values() if one.is_leader]:  # No replica competes with a running primary.
         return "" if [one.timeline for one in leaders] == [best[0]] else "A former primary still accepts writes."
+    if is_preliminary:
+        running = {name: replace(one, timeline=best[0]) for name, one in running.items()}
+        best = best[0], max(one.position for one in running.values())
     eligible = [one for one in running.values() if one.may_promote]
     winner = max(eligible, key=lambda one: (one.position, -one.timeline), default=None)
     if winner is not None and (winner.timeline, winner.position) != best:

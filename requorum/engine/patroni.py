@@ -64,7 +64,8 @@ def add_patroni(run: Run) -> Diagnosis:
         obstacle = f"The data cannot be read: {error}."
     if obstacle:
         return found if is_accepted else found.refused([cannot_remove(facts.name, obstacle)])
-    return replace(found, patroni=clusters).refused(_check_elections(run, clusters))
+    may_show_old_keys = any(one.processes for one in run.reached.values())
+    return replace(found, patroni=clusters).refused(_check_elections(run, clusters, is_preliminary=may_show_old_keys))
 
 
 def _may_serve_old_keys(run: Run) -> bool:
@@ -107,14 +108,18 @@ def _describe_obstacle(facts: HostFacts, db: Db | None) -> str:
     return "\n".join(problem.summary for problem in check_sandbox(facts, "tries the removal"))
 
 
-def _check_elections(run: Run, clusters: Sequence[PatroniCluster]) -> list[Problem]:
+def _check_elections(run: Run, clusters: Sequence[PatroniCluster], *, is_preliminary: bool = False) -> list[Problem]:
     if not clusters or run.inventory.decisions.accept_failover:
         return []
     remote, deadline = run.remotes[run.current_diagnosis.survivor], time.monotonic() + SETTLE_SECONDS
     urls = sorted({url for one in clusters for url in one.nodes.values()})
     while True:
         states = parse_states(remote.run(states_command(urls), seconds=60, clients_data=True).stdout, urls)
-        problems = [problem for one in clusters for problem in check_election(one, states, remote.name)]
+        problems = [
+            problem
+            for one in clusters
+            for problem in check_election(one, states, remote.name, is_preliminary=is_preliminary)
+        ]
         if not problems or not states or time.monotonic() >= deadline:
             return problems
         time.sleep(1)

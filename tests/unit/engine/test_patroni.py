@@ -119,6 +119,16 @@ def test_unsafe_election_needs_a_decision(states: dict[str, NodeState], is_safe:
     assert flags == ([] if is_safe else [("patroni-election-unsafe", "--accept-failover")])
 
 
+def test_timelines_of_replicas_count_only_once_etcd_is_stopped() -> None:
+    states = {
+        "a": NodeState(timeline=2, position=90),
+        "b": replace(REPLICA, timeline=1),
+        "c": replace(DEMOTED, timeline=1),
+    }
+    assert check_election(CLUSTER, states, "etcd-0", is_preliminary=True) == []
+    assert "would not win" in check_election(CLUSTER, states, "etcd-0")[0].summary
+
+
 def test_appended_removal_does_not_raise_the_survivors_rank() -> None:
     requests = removal_requests([b"/a/leader"], [b"/b/leader"])
     assert list(map(read_request, requests)) == [Txn((), (Delete(b"/a/leader", b""),), ()), V2("DELETE", "/1/b/leader")]
