@@ -83,6 +83,7 @@ def write_log(folder: Path, segments: int) -> int:
 
 def read_in_child(folder: Path, last: int, tail: int) -> str:
     """Read the WAL in a child process, check its `last` index and `tail` length, and return its time and memory use."""
+    (folder / "member/snap").mkdir(exist_ok=True)  # The child fakes the database, but its directory is listed.
     here = Path(__file__).parent
     words = [sys.executable, "-c", CHILD, str(folder), str(LIMIT)]
     environment = {**os.environ, "PYTHONPATH": str(here.parents[1])}
