@@ -15,6 +15,7 @@ from requorum.cli.parser import Subparsers
 PAGE = bundle.ROOT / "docs/reference/problems.md"
 
 _ENTRY = re.compile(r"^### ([a-z0-9-]+)\n(.*?)(?=^###? |\Z)", re.M | re.S)
+_KINDS = re.compile(r"\*\*([A-Za-z ]+)\.\*\*\s")
 _LINK = re.compile(r"\[([^]]+)\]\(([^)#]*)(#[^)]+)?\)")
 _NO_BREAK = "\N{NO-BREAK SPACE}"
 _MAX_CODE_LENGTH = 80
@@ -41,6 +42,12 @@ def read_explanations() -> dict[str, str]:
     return dict(_ENTRY.findall(PAGE.read_text(encoding="utf-8")))
 
 
+def split_kinds(entry: str) -> tuple[list[str], str]:
+    """Return the kinds with which an entry begins, in lower case, and the rest of it."""
+    found = _KINDS.match(entry)
+    return (found[1].lower().split(" or "), entry[found.end() :]) if found else ([], entry)
+
+
 def run(args: argparse.Namespace) -> int:
     """Print the explanations, or the list of codes."""
     from requorum.audit.verify_text import show
@@ -53,11 +60,16 @@ def run(args: argparse.Namespace) -> int:
     if not codes:
         show("\n".join(sorted(known)))
     elif found := [code for code in codes if code in known]:
-        show("\n\n".join(f"{code}\n{_render(known[code])}" for code in found))
+        show("\n\n".join(_explain(code, known[code]) for code in found))
     for code in codes:
         if code not in known:
             args.parser.error(f"{code!r} is not a problem code.\n       {_suggest(code, known)}")
     return 0
+
+
+def _explain(code: str, entry: str) -> str:
+    kinds, text = split_kinds(entry)
+    return f"{code} ({' or '.join(kinds)})\n{_render(text)}"
 
 
 def _suggest(code: str, known: Collection[str]) -> str:

@@ -73,7 +73,8 @@ def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Pro
         ),
     )
     deletion = "While the cluster has quorum, you can instead delete keys that you do not need, and rerun."
-    return [Problem("quota-full", facts.name, summary, *_ask_for_quota(usage.size, deletion))]
+    remedy, decision = _ask_for_quota(usage.size)
+    return [Problem("quota-full", facts.name, summary, lines(remedy, deletion), decision)]
 
 
 def check_room_to_defragment(facts: HostFacts, size: int, *, is_survivor: bool) -> list[Problem]:
@@ -86,11 +87,11 @@ def check_room_to_defragment(facts: HostFacts, size: int, *, is_survivor: bool) 
 def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
     """Return a problem if a database file of this size reaches this host's quota."""
     summary = f"The database has {readable(size)}, and the quota is {readable(quota)}. The cluster would refuse writes."
-    return [Problem("quota-too-small", facts.name, summary, *_ask_for_quota(size))] if size >= quota else []
+    remedy, decision = _ask_for_quota(size)
+    return [Problem("quota-too-small", facts.name, summary, remedy, decision)] if size >= quota else []
 
 
-def _ask_for_quota(size: int, alternative: str = "") -> tuple[str, Decisions]:
+def _ask_for_quota(size: int) -> tuple[str, Decisions]:
     """Return the remedy and its flag: the next power of two that leaves room for half as much data again."""
     decision = Decisions(quota=max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length()))
-    remedy = lines(f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", alternative)
-    return remedy, decision
+    return f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", decision

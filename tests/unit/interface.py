@@ -34,7 +34,7 @@ def interface() -> dict[str, Any]:
         "lab commands": _arguments(lab.cli._parser(), "lab"),
         "exit codes": _exit_codes(),
         "inventory keys": _inventory_keys(),
-        # tests/unit/docs/test_links.py holds this page equal to the codes in the source.
+        # tests/unit/test_problem_codes.py holds this page equal to the codes in the source and the retired ones.
         "problem codes": re.findall(
             r"^### ([a-z0-9-]+)$", (PROJECT / "docs/reference/problems.md").read_text("utf-8"), re.M
         ),

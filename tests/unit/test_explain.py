@@ -20,12 +20,12 @@ def test_every_code_is_listed_and_explained_in_plain_text(capsys: pytest.Capture
     codes = explain(capsys).split()
     assert codes == sorted(re.findall(r"^### (.+)", PAGE.read_text(encoding="utf-8"), re.M))
     text = explain(capsys, *codes)
-    assert re.findall(r"^(\S+)\n  \S", text, re.M) == codes
-    assert not re.search(r"\]\(|```|## ", text)
+    assert re.findall(r"^(\S+) \([a-z ]+\)\n  \S", text, re.M) == codes
+    assert not re.search(r"\]\(|```|## |\*\*", text)
     assert {Path(page).is_file() for page in re.findall(r"^  See (/[^#\n]+\.md)", text, re.M)} == {True}
 
 
 def test_a_pasted_code_gives_only_its_entry_with_whole_commands(capsys: pytest.CaptureFixture[str]) -> None:
     text = explain(capsys, "[flannel-docker-deadlock]")
-    assert text.startswith("flannel-docker-deadlock\n  On the survivor, Docker waits")
+    assert text.startswith("flannel-docker-deadlock (outside cause)\n  On the survivor, Docker waits")
     assert text.endswith("\n    systemctl start flanneld && systemctl enable flanneld && systemctl restart docker\n")

@@ -1,4 +1,4 @@
-"""Every problem code is named by a test that needs no lab."""
+"""Every problem code is documented with its kind, and is named by a test that needs no lab."""
 
 from __future__ import annotations
 
@@ -8,9 +8,70 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.interface import interface
+from requorum.cli.explain import PAGE, read_explanations, split_kinds
+from tests.unit.docs.test_links import SOURCE
 
 TESTS = Path(__file__).parents[1]
+KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
+COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
+MAX_MANUAL = 21
+"""How many codes still leave a repair to the operator. This number may only fall."""
+
+
+def of_kind(kind: str) -> set[str]:
+    return {code for code, kinds in KINDS.items() if kind in kinds}
+
+
+def offers_in(source: str) -> set[tuple[str, str]]:
+    """Return the code of each `Problem` with what it offers: "flags", a "command", or "".
+
+    A command counts if the function words it, itself or with another function of its module.
+    """
+    found = set()
+    scopes = [one for top in ast.parse(source).body for one in (top.body if isinstance(top, ast.ClassDef) else [top])]
+    calls = {one: [(ast.unparse(n.func), n) for n in ast.walk(one) if isinstance(n, ast.Call)] for one in scopes}
+    helpers = {getattr(one, "name", "") for one in scopes if COMMANDS & dict(calls[one]).keys()}
+    for made in calls.values():
+        has_command = any(name in COMMANDS | helpers for name, _ in made)
+        for call in (node for name, node in made if name == "Problem" and node.args):
+            has_flags = len(call.args) > 4 or any(one.arg == "decisions" for one in call.keywords)
+            found |= {
+                (code.value, "flags" if has_flags else "command" if has_command else "")
+                for code in ast.walk(call.args[0])
+                if isinstance(code, ast.Constant) and isinstance(code.value, str)
+            }
+    return found
+
+
+@pytest.fixture(scope="module")
+def offers() -> set[tuple[str, str]]:
+    sources = (path.read_text(encoding="utf-8") for path in SOURCE)
+    return {offer for source in sources if "Problem(" in source for offer in offers_in(source)}
+
+
+def test_every_entry_has_a_kind_that_the_page_defines() -> None:
+    defined = re.findall(r"^\| ([a-z ]+) \| .+\. \|$", PAGE.read_text(encoding="utf-8").lower(), re.M)
+    assert [code for code, kinds in KINDS.items() if not kinds or set(kinds) - set(defined)] == []
+    assert len(of_kind("manual")) <= MAX_MANUAL
+
+
+def test_a_documented_code_is_either_in_the_source_or_retired(offers: set[tuple[str, str]]) -> None:
+    assert {code for code, _ in offers} == set(KINDS) - of_kind("retired")
+    retired = PAGE.read_text(encoding="utf-8").split("\n## Retired codes\n")[1]
+    assert set(re.findall(r"^### (.+)", retired, re.M)) == of_kind("retired")
+
+
+def test_a_decision_offers_flags_or_a_command(offers: set[tuple[str, str]]) -> None:
+    assert of_kind("decision") - {code for code, offer in offers if offer} == set()
+    assert {code for code, offer in offers if offer == "flags"} - of_kind("decision") == set()
+
+
+@pytest.mark.parametrize(
+    ("rest", "offer"),
+    [("'Add --lost.'", ""), ("'', lost", "flags"), ("decisions=lost", "flags"), ("salvage_command()", "command")],
+)
+def test_an_offer_is_recognized(rest: str, offer: str) -> None:
+    assert offers_in(f"Problem('a-b', '', '', {rest})") == {("a-b", offer)}
 
 
 def codes_in(source: str) -> set[str]:
@@ -31,7 +92,7 @@ def codes_in(source: str) -> set[str]:
 
 
 def test_every_code_appears_in_a_test() -> None:
-    codes = set(interface()["problem codes"])
+    codes = set(KINDS) - of_kind("retired")
     assert codes
     for directory in ("unit", "plugin"):
         for path in (TESTS / directory).rglob("test_*.py"):

@@ -1,8 +1,7 @@
-"""The documentation refers only to files that exist, and lists every problem code."""
+"""The documentation refers only to files that exist."""
 
 from __future__ import annotations
 
-import ast
 import re
 from pathlib import Path
 
@@ -30,16 +29,3 @@ def test_pages_that_the_source_cites_exist() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (*SOURCE, *PROJECT.glob("inventories/*"))]
     cited = {name for text in texts for name in re.findall(r"docs/[\w/-]+\.md", text)}
     assert [name for name in cited if not (PROJECT / name).exists()] == []
-
-
-def test_troubleshooting_lists_exactly_the_problem_codes() -> None:
-    used = {
-        code.value
-        for path in SOURCE
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
-        if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Problem" and node.args
-        for code in ast.walk(node.args[0])
-        if isinstance(code, ast.Constant) and isinstance(code.value, str)
-    }
-    page = (PROJECT / "docs/reference/problems.md").read_text(encoding="utf-8")
-    assert set(re.findall(r"^### ([a-z0-9-]+)$", page, re.M)) == used
