@@ -12,7 +12,7 @@ QUOTA_OPTION = "quota"
 """The key of `--quota` in a run's options. Its value is a number of bytes; empty if the flag was not given."""
 
 FLAGS = {
-    "lost": ("HOST", "declare this host's member lost; may be repeated"),
+    "lost": ("HOST", "declare this host, or a member without one, lost"),
     "survivor": ("HOST", "keep this host's data"),
     "accept-loss": ("", "give up writes that the survivor or snapshot lacks"),
     "accept-failover": ("", "let Patroni promote a node that may lack data"),
@@ -28,6 +28,8 @@ _UNITS = {"GiB": 2**30, "GB": 10**9, "MiB": 2**20, "MB": 10**6, "": 1}
 @dataclass(frozen=True, slots=True)
 class Decisions:
     """What the operator has decided, or is asked to decide. Hosts have their names from the inventory.
+
+    `lost` may also have the name or hexadecimal ID of a member whose host is not in the inventory.
 
     Example:
         str(Decisions(survivor="etcd-0", accept_loss=True))  # --survivor etcd-0 --accept-loss

@@ -194,16 +194,17 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
 def test_peer_urls(host: Host, cluster: Cluster) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address.
 
-    With quorum, the other members that have moved get their new addresses too.
+    With quorum, the other members that have moved get their new URLs too.
     """
+    moved = [one for one in cluster.reached if one.move and one.name not in cluster.diagnosis.others]
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
         facts = host.etcd.read_facts("api")
         executor.apply(operations.membership.update_peer_urls(facts))
-        executor.apply(operations.membership.update_moved_members(facts, cluster.reached))
+        executor.apply(operations.membership.update_moved_members(facts, moved))
     with postcondition("the member list has the advertised peer URLs"):
         assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
-        if any(one.move for one in cluster.reached):
-            assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.reached)
+        if moved:
+            assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), moved)
 
 
 # The details of the steps above

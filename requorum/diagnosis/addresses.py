@@ -1,7 +1,7 @@
-"""Members that are known by addresses that their hosts no longer have.
+"""Members that have moved: the member list has other peer URLs than their settings, or their hosts have lost an address.
 
-Invariant: a member counts as moved only if none of its peer addresses leads to the host that has its data. A missing
-interface address alone does not show that, because a host behind NAT never has the address that it advertises.
+Invariant: settings are adopted only if they lead to the host that has the member's data. They are edited only if no listed
+address does. A missing interface address alone does not show that, because a host behind NAT never has the one it advertises.
 
 `with_move` records a move in the host's facts and gives their settings the new address. Everything that follows (the
 certificates, the member list, the clients' endpoints, every query of the member) then uses the new address only.
@@ -16,18 +16,18 @@ from urllib.parse import urlsplit
 
 from requorum.diagnosis.hazards.other_process import is_other_etcd
 from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
-from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move
+from requorum.facts.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move, listens_at
 from requorum.facts.api import Api, Member
 from requorum.facts.certificates import PAIRS, is_address
 from requorum.facts.host import HostFacts
-from requorum.parsing.urls import host_of
+from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
 
 ALL_READ = "The data of every voting member was read, so no write is unaccounted for."
@@ -81,10 +81,13 @@ def without_foreign_response(facts: HostFacts) -> HostFacts:
     return replace(facts, api=Api(None, None, linear=False, error=f"this host does not have {', '.join(queried)}"))
 
 
-def _own_entry(facts: HostFacts) -> Member | DbMember | None:
-    """Return the member's entry in its own member list."""
+def _listed(facts: HostFacts) -> Collection[Member | DbMember]:
     listed = facts.api.members if facts.api.is_healthy else facts.data or facts.api.members
-    return next((member for member in listed.members if member.id == own_id(facts)), None) if listed else None
+    return listed.members if listed else ()
+
+
+def _own_entry(facts: HostFacts) -> Member | DbMember | None:
+    return next((member for member in _listed(facts) if member.id == own_id(facts)), None)
 
 
 def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
@@ -92,7 +95,8 @@ def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
     own, network = _own_entry(facts), _Network(facts.machine.addresses, {})
     listed, advertised = set(_hosts(own.peer_urls if own else ())), set(_hosts(facts.conf.peer_urls))
     is_foreign = not facts.api.is_healthy and any(is_address(one) and not network.has(one) for one in listed)
-    if not network.addresses or not (listed - advertised or is_foreign or missing_listen_addresses(facts)):
+    differs = own is not None and set(own.peer_urls) != set(facts.conf.peer_urls)
+    if not network.addresses or not (differs or is_foreign or missing_listen_addresses(facts)):
         return set()
     return {name for name in (*listed, *advertised, address.lower()) if not is_address(name)}
 
@@ -106,20 +110,44 @@ def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[
         resolved: What `names_to_resolve` resolve to on that host.
         stalled: The result of `is_stalled`.
     """
-    move = _find_move(facts, address.lower(), _Network(facts.machine.addresses, resolved), stalled=stalled)
+    conf, own, network = facts.conf, _own_entry(facts), _Network(facts.machine.addresses, resolved)
+    is_taken = any(set(member.peer_urls) & set(conf.peer_urls) for member in _listed(facts) if member != own)
+    if not network.addresses or (own and is_taken and own.name not in ("", conf.name)):  # another member's data
+        return replace(facts, move=None)
+    move = _lost_address(facts, address.lower(), network, stalled=stalled) or _other_urls(facts, address, network)
     if move is None:
         return replace(facts, move=None)
-    moved = replace(facts, conf=move.applied_to(facts.conf))
-    kinds = kinds_to_renew(moved) if move.new and not facts.api.is_healthy else ()
-    return replace(moved, move=replace(move, certificates=kinds))
+    moved = replace(facts, conf=move.applied_to(conf))
+    kinds = kinds_to_renew(moved) if move.new else ()
+    if move.is_reachable and facts.api.is_healthy and "peer" in kinds:  # Its peers would reject it at the new URL.
+        return replace(facts, move=None)
+    listed = own.peer_urls if own else ()
+    return replace(moved, move=replace(move, listed=listed, certificates=() if facts.api.is_healthy else kinds))
 
 
-def _find_move(facts: HostFacts, address: str, network: _Network, *, stalled: bool) -> Move | None:
-    conf, own = facts.conf, _own_entry(facts)
-    if not network.addresses or (own is not None and own.name not in ("", conf.name)):  # another member's data
+def _other_urls(facts: HostFacts, address: str, network: _Network) -> Move | None:
+    """Return the move of a member whose host has lost no address, but whose settings differ from the member list."""
+    conf, own, advertised = facts.conf, _own_entry(facts), _hosts(facts.conf.peer_urls)
+    if own is None or not advertised or set(own.peer_urls) == set(conf.peer_urls) or missing_listen_addresses(facts):
         return None
+    here = {host for host in (*_hosts(own.peer_urls), *advertised) if network.has(host) or host == address.lower()}
+    here = here - {*THIS_MACHINE, "0.0.0.0", "::"} | (set(_hosts(own.peer_urls)) & set(advertised))
+
+    def works(url: str) -> bool:
+        return host_of(url) in here and listens_at(conf, url, network.external(host_of(url)))
+
+    is_reachable = any(map(works, own.peer_urls))
+    if not here.issuperset(advertised) or (is_reachable and not all(map(works, conf.peer_urls))):
+        return None
+    return Move((), advertised[0], conf, is_reachable=is_reachable)
+
+
+def _lost_address(facts: HostFacts, address: str, network: _Network, *, stalled: bool) -> Move | None:
+    conf, own = facts.conf, _own_entry(facts)
     listed, advertised = _hosts(own.peer_urls if own else ()), _hosts(conf.peer_urls)
     unbound = [] if facts.api.is_healthy else missing_listen_addresses(facts)
+    if facts.marker and set(advertised) <= set(unbound) and listed == [_new_address([address], network)]:
+        listed = []  # An interrupted run has corrected the member list, but not yet the settings.
     at_ssh = {address, *network.addresses_of(address)}
     if any(network.has(host) or (host in at_ssh and host not in unbound) for host in listed):
         return None
@@ -135,7 +163,7 @@ def _find_move(facts: HostFacts, address: str, network: _Network, *, stalled: bo
         if facts.api.is_healthy or not all(map(is_address, listed)):
             return None
         is_inferred = not set(listed) & set(unbound)
-        if is_inferred and not (stalled and _has_run(facts)):
+        if is_inferred and not (stalled and _has_run(facts) and own and set(own.peer_urls) & set(conf.peer_urls)):
             return None
     old = tuple(dict.fromkeys((*listed, *unbound)))
     for_clients = _hosts(own.client_urls if own else ())
@@ -227,29 +255,24 @@ def _moved(hosts: Hosts) -> list[tuple[HostFacts, Move]]:
 def describe_moves(hosts: Hosts) -> tuple[str, ...]:
     """Return a line of evidence for each member that has moved."""
     return tuple(
-        f"{facts.name}: Its address has changed from {', '.join(move.old)} to {move.new or 'an unknown one'}. "
-        f"{_describe_settings(move)}"
+        f"{facts.name}: Its {'address' if move.old else 'peer URL'} has changed {move.route}. "
+        + ("Its settings still have" if move.settings or not move.new else "The member list still has")
+        + (" the old one, so etcd cannot bind." if move.cannot_bind else " the old one.")
         for facts, move in _moved(hosts)
     )
 
 
-def _describe_settings(move: Move) -> str:
-    if move.cannot_bind:
-        return "Its settings still have the old address, so etcd cannot bind."
-    if move.settings or not move.new:
-        return "Its settings still have the old address."
-    return "Its settings have the new address, but the member list in its data has the old one."
-
-
 def without_moved(outage: Outage) -> Outage:
-    """Return the outage in which only the members that their peers can still find count as intact."""
-    moved = {facts.name for facts, _ in _moved(outage.hosts)}
-    forced = [
-        facts for facts in outage.hosts.current if (facts.own_marker or facts.forced_by) and not _awaits_force(facts)
-    ]
-    if len(outage.voters) == 1 and any(facts.move and not facts.move.settings for facts in forced):
-        return outage  # the forced start is done, and the survivor only has to start
-    return replace(outage, intact=outage.intact - moved)
+    """Return the outage in which only the members that can start as they are, and find their peers, count as intact."""
+
+    def can_start(facts: HostFacts, move: Move) -> bool:
+        needs_stop = move.certificates or (move.old and facts.processes)
+        is_ready = move.new and not move.settings and (not needs_stop or facts.forced_by)
+        return bool(is_ready) and (move.is_reachable or (len(outage.voters) == 1 and not _awaits_force(facts)))
+
+    return replace(
+        outage, intact=outage.intact - {f.name for f, move in _moved(outage.hosts) if not can_start(f, move)}
+    )
 
 
 def _awaits_force(facts: HostFacts) -> bool:
@@ -269,8 +292,8 @@ def describe_need_to_force(outage: Outage) -> str:
     """Return why a restart does not help, although enough members have their data."""
     moved = [facts for facts, _ in _moved(outage.hosts) if facts.name in outage.intact]
     return (
-        f"Restarting etcd will not help: the member list has addresses for {names_of(moved)} that are no longer theirs. "
-        "Changing it takes a quorum, so a new cluster has to be formed on the new addresses."
+        f"Restarting etcd will not help: the member list has outdated peer URLs for {names_of(moved)}. "
+        "Changing it takes a quorum, so a new cluster has to be formed."
     )
 
 
@@ -287,13 +310,15 @@ def may_elect(outage: Outage) -> bool:
         for facts in outage.hosts.current
         if facts.name in outage.intact and facts.processes and not (facts.move and facts.move.cannot_bind)
     ]
-    return len(running) >= outage.quorum and any(facts.move is None or facts.move.is_inferred for facts in running)
+    return len(running) >= outage.quorum and any(
+        not f.move or f.move.is_inferred or f.move.is_reachable or outage.quorum == 1 for f in running
+    )
 
 
 def pending_updates(quorum: Quorum) -> list[str]:
-    """Describe the entries of a running cluster's member list that still have an old address."""
+    """Describe the entries of a running cluster's member list that still have old peer URLs."""
     return [
-        f"{one.host}: The member list has to get its new address, {one.facts.move.new}."
+        f"{one.host}: The member list has to get its new peer URL, {', '.join(one.facts.conf.peer_urls)}."
         for one in quorum.members
         if one.facts and one.facts.move and set(one.member.peer_urls) != set(one.facts.conf.peer_urls)
     ]
@@ -304,6 +329,8 @@ def obstacles(hosts: Hosts, survivor: str, staying: Collection[str]) -> list[Pro
     moved = [(facts, move) for facts, move in _moved(hosts) if facts.name in staying]
     problems = [_unknown_address(facts, move, hosts) for facts, move in moved if not move.new]
     problems += [problem for facts, move in moved for problem in _check_editable(facts, move)]
+    changing = [f for f in hosts.reached if (f.move and f.api.is_healthy) or (moved and f.name in staying)]
+    problems += [problem for facts in changing for problem in check_peer_urls(facts)]
     reached = {facts.name: facts for facts in hosts.reached}
     has_ca = any(facts.ca.there for facts in hosts.reached)
     renewing = [facts.name for facts, move in moved if move.certificates]
@@ -377,28 +404,3 @@ def cannot_listen(outage: Outage) -> list[Problem]:
             summary = f"etcd is to listen on {', '.join(missing)}, which the host does not have."
             problems.append(Problem("listen-address-missing", facts.name, summary, remedy))
     return problems
-
-
-def moved_member_still_voting(quorum: Quorum) -> list[Problem]:
-    """Refuse to restart a member on its new address if the quorum may depend on the connections that it still has."""
-    running = [
-        one.facts
-        for one in quorum.failed
-        if one.facts
-        and one.facts.move
-        and one.facts.processes
-        and (one.facts.move.settings or one.facts.move.certificates)
-    ]
-    if not running or len(quorum.hosts.healthy) > len(quorum.listed.voters) // 2:
-        return []
-    return [
-        Problem(
-            "moved-member-still-voting",
-            "",
-            f"The quorum depends on {names_of(running)}, where etcd still runs on an address that the host has lost.",
-            lines(
-                f"Stop etcd on {names_of(running)}. Writes stop until the recovery has formed a new cluster.",
-                RERUN,
-            ),
-        )
-    ]

@@ -12,10 +12,13 @@ from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.lineage import host_of, own_id
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, is_name_of, known_members, name_for_flag, reached_hosts
+from requorum.etcd.storage.backend import DbMember
+from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Decided, HostSeen, Marker
 from requorum.inventory import Inventory
+from requorum.inventory.decisions import resolve_decisions
 
 
 @dataclass(frozen=True)
@@ -33,7 +36,8 @@ def record_decisions(inventory: Inventory, survey: Survey, survivor: str, marker
         return None
     seen = _observe(inventory, survey, survivor)
     replaced = {name: seen[name].member for name in decisions.replace} | replaced
-    return Decided(decisions.flags, tuple(seen.values()), tuple(sorted(replaced.items())))
+    members = (one for name in decisions.lost if name not in seen for one in _members_named(name, inventory, survey))
+    return Decided(decisions.flags, (*seen.values(), *members), tuple(sorted(replaced.items())))
 
 
 def recall_decisions(
@@ -47,8 +51,16 @@ def recall_decisions(
         markers: those of the unfinished recovery.
         restores: the run was given a snapshot.
         aborts: the run is an abort, which discards no data.
+
+    Raises:
+        DecisionError: `--lost` names neither a host nor a member without one.
     """
     typed = inventory.decisions
+    if (words := set(typed.lost) - set(survey)) and reached_hosts(survey):
+        earlier = (m.decided for f in reached_hosts(survey) for m in (f.marker, f.forced_by, f.restored_by) if m)
+        valid = {name for one in earlier if one for name in Decisions.parse(one.flags).lost if name in words}
+        valid |= {name for name in words if _members_named(name, inventory, survey)}
+        resolve_decisions(inventory, typed, valid | {name_for_flag(m, survey) for m in _hostless(inventory, survey)})
     if not any(marker.decided for marker in markers):
         return Recalled(typed)
     own = [f.marker for f in reached_hosts(survey) if f.marker and f.marker in markers and f.marker.survivor == f.name]
@@ -57,6 +69,8 @@ def recall_decisions(
     decided = marker.decided if len(own) == 1 and marker.decided else Decided()
     recorded, before = Decisions.parse(decided.flags), {seen.host: seen for seen in decided.hosts}
     kept = Decisions(lost=tuple(name for name in recorded.lost if _is_still_lost(before.get(name), now.get(name))))
+    members = {name: _members_named(name, inventory, survey) for name in recorded.lost if name not in now}
+    kept |= Decisions(lost=tuple(name for name, found in members.items() if set(found) <= set(decided.hosts)))
     notes = []
     if aborts or restores == bool(marker.restore):
         survivor = typed.survivor or recorded.survivor or inventory.etcd.survivor
@@ -80,6 +94,16 @@ def recall_decisions(
     if added := Decisions.parse(flag for flag in both.flags if flag not in typed.flags):
         notes.insert(0, f"Remembered from recovery {marker.recovery}: `{added}`.")
     return Recalled(both, tuple(notes))
+
+
+def _hostless(inventory: Inventory, survey: Survey) -> list[Member | DbMember]:
+    """Return the members whose listed hosts are not in the inventory, even if their data has been brought to one that is."""
+    moved = ("", *(facts.name for facts in reached_hosts(survey) if facts.move and facts.move.old))
+    return [one for one in known_members(reached_hosts(survey)) if host_of(one, inventory, survey) in moved]
+
+
+def _members_named(name: str, inventory: Inventory, survey: Survey) -> list[HostSeen]:
+    return [HostSeen(name, id_) for id_ in sorted({m.id for m in _hostless(inventory, survey) if is_name_of(m, name)})]
 
 
 def _replaced(markers: Sequence[Marker]) -> dict[str, int]:

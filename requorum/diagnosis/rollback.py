@@ -18,7 +18,7 @@ from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.diagnosis.verdict.lineage import own_id, removed_by
-from requorum.diagnosis.verdict.unreachable import Survey, login_advice, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, known_members, login_advice, reached_hosts
 from requorum.diagnosis.verdict.unstarted import unstarted_members
 from requorum.diagnosis.wording import resume_command, set_lost
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
@@ -406,10 +406,11 @@ def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Su
     known = host_addresses(inventory, survey)
     reached_ids = {own_id(facts) for facts in reached_hosts(survey)}
     unstarted = {member.id for member in unstarted_members(survey, marker.survivor)}  # These never had a host.
+    lost = {m.id for m in known_members(reached_hosts(survey)) if is_declared_lost("", inventory, survey, m)}
     problems = []
     for line in marker.members:
         member_id, urls = id_of(line), urls_of(line)
-        if member_id in reached_ids or member_id in unstarted or any(host_of(url) in known for url in urls):
+        if member_id in reached_ids | unstarted | lost or any(host_of(url) in known for url in urls):
             continue
         problems.append(
             Problem(

@@ -1,4 +1,4 @@
-"""A host's addresses, and what follows when its member is known by one that the host no longer has."""
+"""A host's addresses, and what follows when its member is listed with other peer URLs than it has now."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
+from urllib.parse import urlsplit
 
-from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
+from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig, split_urls
 from requorum.facts.names import NAMES
 
 OWN_ADDRESSES = (
@@ -22,7 +23,7 @@ ADDRESS_SETTINGS = tuple(dict.fromkeys((*URL_SETTINGS, *LISTEN_SETTINGS)))
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A member whose host has another address than the one by which the cluster, or its own settings, know it."""
+    """A member whose peer URLs differ from those in the member list, or whose host has lost an address in its settings."""
 
     old: tuple[str, ...]
     """The addresses and names that no longer lead to the host. They may belong to another machine now."""
@@ -41,6 +42,16 @@ class Move:
 
     old_for_clients: tuple[str, ...] = ()
     """The addresses in the member's listed client URLs that it no longer advertises."""
+    listed: tuple[str, ...] = ()
+    """The peer URLs in the member list; none if the host has no data."""
+    is_reachable: bool = False
+    """One of those still leads to the member, so it can be part of a quorum before the list is corrected."""
+
+    @property
+    def route(self) -> str:
+        """What changes, as `from A to B`: the address if one is gone, and otherwise the peer URLs."""
+        before, after = (self.old, (self.new,)) if self.old else (self.listed, self.written.peer_urls)
+        return f"from {', '.join(before)} to {', '.join(after) or 'an unknown one'}"
 
     @property
     def former(self) -> frozenset[str]:
@@ -51,6 +62,35 @@ class Move:
         """Return the settings with the new address. The file contents stay as they are."""
         changed = {name: replace(one, value=self.settings.get(name, one.value)) for name, one in conf.settings.items()}
         return replace(conf, settings=changed)
+
+
+def listens_at(conf: EtcdConfig, url: str, addresses: Iterable[str] = ()) -> bool:
+    """Return whether the settings make etcd listen for peers with a URL's scheme and port, on one of `addresses` if given."""
+    wanted, at = urlsplit(url), set(addresses)
+    listening = [urlsplit(one) for one in split_urls(conf.get("listen-peer-urls"))]
+    if not listening or not url.startswith("http"):
+        return True
+    is_published = bool(conf.launch and conf.launch.ports) and wanted.port in conf.peer_ports
+    return any(
+        is_published or (one.port == wanted.port and (not at or one.hostname in {*at, "0.0.0.0", "::"}))
+        for one in listening
+        if one.scheme == wanted.scheme
+    )
+
+
+def answering_command(urls: Iterable[str]) -> str:
+    """Return the command that prints those of the host's own peer URLs at which a server answers with the URL's scheme.
+
+    It sends a plain request. A TLS server closes the connection or reports a bad request.
+    """
+    ask = r"""exec 3<>"/dev/tcp/$0/$1" || exit 1; printf 'GET /version HTTP/1.0\r\n\r\n' >&3; read -r line <&3
+[[ $line == HTTP/*" 200 "* ]] && echo http || echo https"""
+    lines = ["#: probe the listed peer URLs"]
+    for url in urls:
+        parts = urlsplit(url)
+        probe = shlex.join(("timeout", "2", "bash", "-c", f"trap '' PIPE; {ask}", str(parts.hostname), str(parts.port)))
+        lines.append(f'[ "$({probe} 2>/dev/null)" != {shlex.quote(parts.scheme)} ] || echo {shlex.quote(url)}')
+    return "\n".join(lines)
 
 
 def parse_addresses(words: str) -> tuple[str, ...]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from requorum.decisions import Decisions
@@ -18,8 +19,12 @@ class DecisionError(ValueError):
     """The flags do not fit the inventory or each other. The text has one line for each fault."""
 
 
-def resolve_decisions(inventory: Inventory, typed: Decisions) -> Decisions:
-    """Return the decisions with each host spelled as in the inventory. Raises DecisionError with every fault."""
+def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collection[str] | None = None) -> Decisions:
+    """Return the decisions with each host spelled as in the inventory. Raises DecisionError with every fault.
+
+    `members` are the names of members that `--lost` may have too. Before the survey they are unknown, so any name passes
+    that is not a host's address or short name.
+    """
     known, faults = {name.lower(): name for name in inventory.host_names}, list[str]()
 
     def resolve(flag: str, names: Iterable[str]) -> tuple[str, ...]:
@@ -27,18 +32,28 @@ def resolve_decisions(inventory: Inventory, typed: Decisions) -> Decisions:
         faults.extend(_describe_unknown(inventory, flag, name) for name in unknown[:_MAX_LISTED])
         return tuple(sorted({known[name.lower()] for name in names if name.lower() in known}))
 
+    hostless = {n for n in typed.lost if can_name_member(n, inventory.host_names) and (members is None or n in members)}
+    hostless -= {host.address for host in inventory.etcd.hosts}
     found = replace(
         typed,
-        lost=resolve("--lost", typed.lost),
+        lost=tuple(sorted({*resolve("--lost", [name for name in typed.lost if name not in hostless]), *hostless})),
         survivor="".join(resolve("--survivor", [typed.survivor] if typed.survivor else [])),
         replace=resolve("--replace", typed.replace),
     )
     if faults:
         names = inventory.host_names
         faults.append(f"The etcd hosts are: {', '.join(names[:_MAX_LISTED])}{', …' * (len(names) > _MAX_LISTED)}")
+        if members:
+            faults.append(f"`--lost` also takes these members: {', '.join(sorted(members)[:_MAX_LISTED])}")
     if faults := faults or list(_contradictions(inventory, found)):
         raise DecisionError("\n".join(faults))
     return found
+
+
+def can_name_member(name: str, hosts: Collection[str]) -> bool:
+    """Return whether `--lost` can take a name for a member: it is one plain word that does not suggest one of these hosts."""
+    is_host = name.lower() in map(str.lower, hosts) or match_host_name(name, tuple(hosts))
+    return bool(re.fullmatch(r"\w[\w.-]{0,252}", name, re.ASCII)) and not is_host
 
 
 def with_decisions(inventory: Inventory, decisions: Decisions) -> Inventory:

@@ -117,5 +117,5 @@ def update_moved_members(through: HostFacts, hosts: Iterable[HostFacts]) -> list
     return [
         UpdatePeerUrls(through.name, m.name, moved[m.id].peer_urls, m.id)
         for m in through.members
-        if m.id in moved and set(m.peer_urls) != set(moved[m.id].peer_urls)
+        if m.id in moved and m.id != through.member_id and set(m.peer_urls) != set(moved[m.id].peer_urls)
     ]

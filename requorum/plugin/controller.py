@@ -22,6 +22,7 @@ from requorum.engine.lock import LockedError
 from requorum.engine.run import Run, new_run
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
+from requorum.inventory.decisions import DecisionError
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.evidence import Evidence, loading_renderers
@@ -117,6 +118,9 @@ class Controller(StepRunner):
             self._refuse(session, str(error), error.advice)
         except JournalError as error:
             self._refuse(session, str(error), JOURNAL_REMEDY)
+        except DecisionError as error:  # Only the survey shows which members `--lost` can name.
+            self._end(None, status=pytest.ExitCode.USAGE_ERROR)
+            raise options.usage_error(str(error), "Nothing was changed.") from None
         if self.run.checks_readiness and not self._config.option.collectonly:
             self._write(f"\n{labelled('assuming', ASSUMPTION)}")
         if not self._is_brief:

@@ -142,7 +142,7 @@ def _moves(run: Run) -> Iterator[Item]:
     for name in run.hosts(Role.FINAL_MEMBERS):
         if name in run.reached and (move := run.reached[name].move):
             edit = " Its settings will be edited." if move.settings else ""
-            yield "Address", f"{name}. Its member will move from {', '.join(move.old)} to {move.new}.{edit}"
+            yield "Address", f"{name}. Its member will move {move.route}.{edit}"
 
 
 def _is_fenced(run: Run, name: str) -> bool:

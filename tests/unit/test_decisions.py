@@ -112,8 +112,37 @@ def test_sizes(text: str, size: int) -> None:
 )
 def test_flags_that_do_not_fit_are_refused(typed: Decisions, says: str) -> None:
     with pytest.raises(DecisionError) as raised:
-        resolve_decisions(inventory(), typed)
+        resolve_decisions(inventory(), typed, members=())
     assert says in str(raised.value)
+
+
+STRANDED = leaderless(0, data(0, members(0, 7, 8)))
+
+
+def test_members_without_a_host_can_be_declared_lost(cluster: FakeCluster) -> None:
+    assert cluster.examine(STRANDED).current_diagnosis.advice[-1].endswith("--lost m7 --lost m8")
+    flags = resolve_decisions(inventory(1), Decisions(lost=("m7", member(8).hex_id)))
+    assert cluster.examine(STRANDED, flags=flags).acts
+    (problem,) = cluster.examine(
+        replace(STRANDED, listening_peer_urls=(peer(7),)), flags=flags
+    ).current_diagnosis.problems
+    assert (problem.code, problem.decisions) == ("member-not-in-inventory", UNDECIDED)
+
+
+@pytest.mark.parametrize("typo", ["m9", "m0", "ectd0"])
+def test_a_mistyped_member_is_an_error(cluster: FakeCluster, typo: str) -> None:
+    with pytest.raises(DecisionError, match=f"(?s){typo}.*these members: m7, m8"):
+        cluster.examine(STRANDED, flags=Decisions(lost=("m7", "m8", typo)))
+
+
+def test_a_lost_member_is_remembered_but_not_for_its_namesake(cluster: FakeCluster) -> None:
+    flags = Decisions(lost=("m7", "m8"))
+    decided = record_decisions(with_decisions(inventory(1), flags), survey(STRANDED), name(0), ())
+    written = replace(recovery_marker(), decided=decided)
+    assert cluster.examine(marked(STRANDED, written)).inventory.decisions == flags
+    assert cluster.examine(marked(healthy(0, members(0)), written), flags=flags).acts
+    namesake = leaderless(0, data(0, (*members(0, 7), replace(member(9), name="m8"))))
+    assert cluster.examine(marked(namesake, written)).inventory.decisions.lost == ("m7",)
 
 
 def test_a_flag_leaves_nothing_to_remove_from_the_inventory() -> None:

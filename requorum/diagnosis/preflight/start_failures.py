@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timezone
 from pathlib import PurePosixPath
-from urllib.parse import urlsplit
 
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import release_of, shown
+from requorum.facts.addresses import listens_at
 from requorum.facts.advisor import ManualStep
 from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
 from requorum.facts.disk import MIN_FREE_BYTES
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process
+from requorum.parsing.urls import host_of
 from requorum.problems import Problem
 
 GONE = "its data is gone"
@@ -212,7 +213,7 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
         *facts.advisor.config_problems(facts),
         *port_conflicts(facts),
         *check_certificates(facts),
-        *_check_peer_urls(facts),
+        *check_peer_urls(facts),
     ]
 
 
@@ -230,21 +231,22 @@ def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     )
 
 
-def _check_peer_urls(facts: HostFacts) -> list[Problem]:
-    data, conf, problems = facts.data, facts.conf, []
-    own = next((m for m in data.members if m.id == data.node_id), None) if data is not None else None
+def check_peer_urls(facts: HostFacts) -> list[Problem]:
+    """Return the peer settings that cannot be adopted, because they lead elsewhere or contradict each other."""
+    data, conf, addresses = facts.data, facts.conf, facts.machine.addresses
+    own = next((m for m in data.members if m.id == data.node_id), None) if data and not facts.move else None
     if own is not None and own.peer_urls and not set(own.peer_urls) & set(conf.peer_urls):
-        problems.append(advertised_url_problem(facts, own))
-    listen_urls = conf.get("listen-peer-urls")
-    listening = {urlsplit(url).hostname for url in listen_urls.split(",")} if listen_urls else set()
-    expected_urls = own.peer_urls if own is not None and own.peer_urls else conf.peer_urls
-    expected = {urlsplit(url).hostname or "" for url in expected_urls}
-    # etcd listens only on IP addresses. If its peers use a host name, assume that it resolves to one of them.
-    if listening and all(map(is_address, expected)) and not listening & (expected | {"0.0.0.0", "::"}):
-        setting = conf.locate("listen-peer-urls")
-        summary = f"{setting} is {listen_urls}, but the other members know this one at {', '.join(expected_urls)}."
-        problems.append(Problem("peer-url-mismatch", facts.name, summary, f"Correct {setting}."))
-    return problems
+        return [advertised_url_problem(facts, own)]
+    # A name, or an address behind NAT, may lead to any interface.
+    at = {url: {h for h in [host_of(url)] if is_address(h) and h in (addresses or [h])} for url in conf.peer_urls}
+    if not at or any(listens_at(conf, url, at[url]) for url in at) or (facts.api.is_healthy and not facts.move):
+        return []
+    bound = set(map(host_of, conf.get("listen-peer-urls").split(",")))
+    if not (facts.move or facts.processes) and any(not ip or bound & {*ip, "0.0.0.0", "::"} for ip in at.values()):
+        return []  # A proxy may translate the scheme or the port, so a start is worth trying.
+    listen, advertise = map(conf.locate, ("listen-peer-urls", "initial-advertise-peer-urls"))
+    summary = f"{listen} is {conf.effective('listen-peer-urls')}, but {advertise} is {','.join(at)}."
+    return [Problem("peer-url-mismatch", facts.name, summary, "Give both the same scheme, address and port.")]
 
 
 def hosts_with_alarm(answering: Sequence[HostFacts], kind: str) -> list[str]:

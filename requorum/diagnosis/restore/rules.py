@@ -307,7 +307,9 @@ def _without_host(listed: Sequence[Member], hosts: Hosts) -> list[Problem]:
     return [
         unreachable_member_problem(member, "", hosts.survey)
         for member in listed
-        if member.client_urls and not host_of(member, hosts.inventory, hosts.survey)
+        if member.client_urls
+        and not host_of(member, hosts.inventory, hosts.survey)
+        and not is_declared_lost("", hosts.inventory, hosts.survey, member)
     ]
 
 

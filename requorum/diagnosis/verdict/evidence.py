@@ -55,7 +55,7 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
     if voter.host in outage.hosts.rejoined:
         return f"{subject}: Its own data is gone. It has only what it has received since it rejoined."
     if voter.state is MemberState.LOST:
-        return f"{subject}: The host is unreachable and declared lost."
+        return f"{subject}: The host is {'unreachable' if voter.host else 'not in the inventory'} and declared lost."
     if facts is None:
         where = "The host is unreachable." if voter.host else "Its host is not in the inventory."
         if listeners := describe_listeners(addresses_of_member(voter.member), outage.survey):

@@ -52,7 +52,10 @@ def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey) -> 
         facts = survey[host.name]
         if isinstance(facts, HostFacts):
             # A reprovisioned host may spell its URL differently, for example by name instead of by address.
-            reprovisioned = own_id(facts) is None and peers & {host.address, host.name}
+            reprovisioned = (own_id(facts) is None or is_freshly_bootstrapped(facts)) and peers & {
+                host.address,
+                host.name,
+            }
             if reprovisioned or set(facts.conf.peer_urls) & set(member.peer_urls):
                 return host.name
         elif by_name == host.name or peers & names_of_host(host.name, inventory, survey):
@@ -72,7 +75,7 @@ def check_advertised_address(survivor: HostFacts, inventory: Inventory) -> list[
     conf, host = survivor.conf, inventory.host(survivor.name)
     listed = survivor.api.members or survivor.data
     own = next((m for m in listed.members if m.id == own_id(survivor)), None) if listed else None
-    if own is None:
+    if own is None or survivor.move:
         return []
     known, advertised = ({urlsplit(url).hostname or "" for url in source.peer_urls} for source in (own, conf))
     if not known & {host.name, host.address} or host.address in advertised or not all(map(is_address, advertised)):

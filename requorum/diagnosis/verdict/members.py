@@ -377,5 +377,5 @@ def _locate(member: Member, inventory: Inventory, survey: Survey) -> tuple[Membe
 
 
 def _unreached_state(member: Member, host: str, hosts: Hosts) -> MemberState:
-    lost = host and is_declared_lost(host, hosts.inventory, hosts.survey, member)
+    lost = is_declared_lost(host, hosts.inventory, hosts.survey, member)
     return MemberState.LOST if lost else MemberState.UNKNOWN

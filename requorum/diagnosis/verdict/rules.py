@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.addresses import cannot_listen, moved_member_still_voting
+from requorum.diagnosis.addresses import cannot_listen
 from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.preflight.capacity import nospace_remedy
@@ -466,8 +466,7 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
     return {
         host or f"{member.id:x}": member
         for member, host in located
-        if not isinstance(survey.get(host), HostFacts)
-        and not (host and is_declared_lost(host, inventory, survey, member))
+        if not isinstance(survey.get(host), HostFacts) and not is_declared_lost(host, inventory, survey, member)
     }
 
 
@@ -525,7 +524,6 @@ BEFORE_MEMBERSHIP_CHANGE: Sequence[Rule[Quorum]] = (
     sender_has_lost_its_directory,
     quorum_depends_on_slow_member,
     quorum_depends_on_replaced_member,
-    moved_member_still_voting,
 )
 """All are applied. An objection leaves the verdict as it is, but stops the run."""
 

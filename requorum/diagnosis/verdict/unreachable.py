@@ -5,18 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from urllib.parse import urlsplit
 
-from requorum.decisions import Decisions
-from requorum.diagnosis.wording import (
-    as_sentence,
-    lines,
-    member_name,
-    set_lost,
-)
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.wording import as_sentence, lines, member_name, set_lost
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import urls_of
 from requorum.inventory import Inventory, match_host_name
+from requorum.inventory.decisions import can_name_member
 from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
@@ -27,6 +23,12 @@ Survey = Mapping[str, "HostFacts | UnreachableHost"]
 def reached_hosts(survey: Survey) -> list[HostFacts]:
     """Return the facts of the hosts that were reached."""
     return [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+
+
+def known_members(reached: Sequence[HostFacts]) -> list[Member | DbMember]:
+    """Return the entries of every member list that these hosts serve or have on disk."""
+    served = (m for f in reached if f.api.members for m in f.api.members.members)
+    return [*served, *(m for f in reached if f.data for m in (*f.data.members, *f.data.eventual_members))]
 
 
 def connection_problems(survey: Survey) -> list[Problem]:
@@ -131,12 +133,28 @@ def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> di
 
 
 def is_declared_lost(name: str, inventory: Inventory, survey: Survey, member: Member | DbMember | None = None) -> bool:
-    """Return whether a host is declared lost, and nothing responds at its addresses or at those of `member`."""
+    """Return whether a host is declared lost, and nothing responds at its addresses or at those of `member`.
+
+    If the inventory has no host for `member`, `name` is empty, and `--lost` has to name the member itself.
+    """
+    if member and not name:
+        is_named = any(is_name_of(member, one) for one in inventory.decisions.lost if one not in survey)
+        return is_named and not shows_signs_of_life(name, member, survey)
     facts = survey[name]
     if not inventory.host(name).lost or not isinstance(facts, UnreachableHost) or facts.alive:
         return False
     addresses = addresses_of_host(name, inventory, survey) | (addresses_of_member(member) if member else set())
     return not is_listening(addresses, survey)
+
+
+def is_name_of(member: Member | DbMember, word: str) -> bool:
+    """Return whether a word is a member's name or its hexadecimal ID."""
+    return word == member.name or word.lower().lstrip("0") == f"{member.id:x}"
+
+
+def name_for_flag(member: Member | DbMember, survey: Survey) -> str:
+    """Return what `--lost` calls a member whose host is not in the inventory."""
+    return member.name if can_name_member(member.name, survey.keys()) else f"{member.id:x}"
 
 
 def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) -> bool:
@@ -160,16 +178,14 @@ def unreachable_member_problem(member: Member | DbMember, name: str, survey: Sur
     if isinstance(facts, UnreachableHost):
         return unreachable_host_problem(facts, addresses_of_member(member), survey)
     addresses = " or ".join(f"`address: {address}`" for address in sorted(addresses_of_member(member)))
-    return Problem(
-        "member-not-in-inventory",
-        "",
-        f"The host of member {name or member_name(member)} ({', '.join(member.peer_urls)}) is not in the inventory.",
-        lines(
-            f"Add the host of {name or member_name(member)} to etcd.hosts in the inventory, with {addresses}.",
-            "If it will not come back, also name it with `--lost`.",
-            "If the inventory already lists that machine under another name, give that entry this address instead.",
-        ),
+    word, listeners = name_for_flag(member, survey), describe_listeners(addresses_of_member(member), survey)
+    summary = f"The host of member {member_name(member)} ({', '.join(member.peer_urls)}) is not in the inventory."
+    remedy = lines(
+        f"Add the host of {member_name(member)} to etcd.hosts in the inventory, with {addresses}.",
+        "If the inventory already lists that machine under another name, give that entry this address instead.",
+        f"It cannot count as lost: {listeners}" if listeners else f"If it will not come back, {set_lost(word)}.",
     )
+    return Problem("member-not-in-inventory", "", summary, remedy, UNDECIDED if listeners else Decisions(lost=(word,)))
 
 
 def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str], survey: Survey) -> Problem:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, known_members, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.api import Member
@@ -22,11 +22,9 @@ def is_unannounced(member: Member | DbMember) -> bool:
 
 
 def has_unplaced_member(reached: Sequence[HostFacts]) -> bool:
-    """Return whether a member may never have started, and has a URL that none of these hosts advertises."""
-    advertised = {url for facts in reached for url in facts.conf.peer_urls}
-    listed: list[Member | DbMember] = [m for f in reached if f.api.members for m in f.api.members.members]
-    listed += [m for f in reached if f.data for m in f.data.eventual_members]
-    return any(is_unannounced(member) and not advertised.issuperset(member.peer_urls) for member in listed)
+    """Return whether a member has a peer URL that belongs to none of these hosts."""
+    own = {url for facts in reached for url in (*facts.conf.peer_urls, *(facts.move.listed if facts.move else ()))}
+    return any(not own.issuperset(member.peer_urls) for member in known_members(reached))
 
 
 def accepts_connections(member: Member | DbMember, survey: Survey) -> bool:

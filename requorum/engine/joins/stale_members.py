@@ -88,7 +88,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
     run, reached = cluster.run, cluster.reached
     run.defer_if_assumed()
     unreachable = _unreachable_hosts(run)
-    if not unreachable:
+    if not unreachable and set(run.inventory.decisions.lost) <= set(run.survey):
         return []
     probes: list[Callable[[], Sequence[object]]] = [
         *(partial(_probe_ssh, host, run.surveyor) for host in unreachable),

@@ -47,7 +47,7 @@ from requorum.facts import (
     process,
     v2_api,
 )
-from requorum.facts.addresses import parse_resolved, resolve_command
+from requorum.facts.addresses import answering_command, parse_resolved, resolve_command
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.containers import project_of
@@ -58,7 +58,7 @@ from requorum.facts.mounts import remapped_directories
 from requorum.facts.nearby_data import NearbyData
 from requorum.facts.service import Unit
 from requorum.parsing.secrets import redact_value
-from requorum.parsing.urls import host_of
+from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.remote import (
     LoginRefusedError,
     Output,
@@ -534,7 +534,7 @@ def _known_urls(facts: HostFacts) -> set[str]:
 
 
 def _own_urls(facts: HostFacts) -> set[str]:
-    return {*facts.conf.peer_urls, *facts.conf.client_urls}
+    return {*facts.conf.peer_urls, *facts.conf.client_urls, *(facts.move.listed if facts.move else ())}
 
 
 def _parse_host(
@@ -662,7 +662,7 @@ def _is_incomplete(output: Output) -> bool:
 
 
 def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFacts]) -> HostFacts:
-    """Return a host's facts with its move, if any. The host is asked only if a move is suspected and involves names.
+    """Return a host's facts with its move, if any. The host is asked only if a move is suspected.
 
     Raises RemoteError.
     """
@@ -670,6 +670,11 @@ def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFact
     if names := names_to_resolve(facts, address):
         resolved = parse_resolved(remote.run(harmless(resolve_command(names)), seconds=30).stdout)
     located = with_move(facts, address, resolved, stalled=is_stalled(reached))
+    if (move := located.move) and facts.processes and not (move.old or move.is_reachable):
+        # An etcd that still answers as it is listed was not restarted with these settings, and may be in a quorum.
+        own = [url for url in move.listed if url.startswith("http") and host_of(url) not in THIS_MACHINE]
+        if own and remote.run(harmless(answering_command(own)), seconds=30).stdout.strip():
+            located = replace(facts, move=None)
     remote.variables = located.variables
     return located
 

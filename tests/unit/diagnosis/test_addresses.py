@@ -272,9 +272,60 @@ def test_with_quorum_the_member_list_is_updated() -> None:
     assert change.describe() == f"etcdctl member update a2 --peer-urls=http://{new(2)}:2380"
 
 
-def test_member_that_the_quorum_may_need_is_not_stopped() -> None:
+def test_member_that_the_quorum_may_need_keeps_its_data() -> None:
     found = verdict(stayed(0, healthy(0)), *(moved(n, leaderless(n)) for n in (1, 2)))
-    assert codes(found) == ["moved-member-still-voting"]
+    assert (found.acts, found.joiners, found.others) == (True, names(1, 2), ())
+
+
+def test_settings_follow_a_member_list_that_an_interrupted_run_has_updated() -> None:
+    updated = stopped(0, data(0, (replace(member(0), peer_urls=(f"http://{new(0)}:2380",)), member(1))))
+    assert moved(0, updated).move is None
+    assert moved(0, replace(updated, marker=recovery_marker())).conf.peer_urls == (f"http://{new(0)}:2380",)
+
+
+def advertising(n: int, facts: HostFacts, urls: str, listen: str = "") -> HostFacts:
+    urls, listen = urls.format(old(n)), (listen or urls).format(old(n))
+    config = settings(n, old(n), ETCD_INITIAL_ADVERTISE_PEER_URLS=urls, ETCD_LISTEN_PEER_URLS=listen)
+    facts = replace(facts, may_start=True)
+    return located(facts, config, old(n), resolved={name(n): (old(n),)})
+
+
+@pytest.mark.parametrize("url", ["https://{}:2380", "http://{}:2390"])
+def test_another_scheme_or_port_is_forced_only_without_a_reachable_majority(url: str) -> None:
+    found = verdict(*(advertising(n, leaderless(n), url) for n in THREE))
+    assert (found.verdict, found.acts, ALL_READ in found.loss) == (Verdict.LOST, True, True)
+    found = verdict(stayed(0, healthy(0)), stayed(1, healthy(1)), advertising(2, stopped(2), url))
+    assert (found.verdict, found.acts, found.joiners, found.removals) == (Verdict.DEGRADED, True, names(2), ())
+
+
+def test_members_whose_listed_urls_still_work_are_only_started() -> None:
+    found = verdict(
+        advertising(0, stopped(0), f"http://{name(0)}:2380", "http://{}:2380"),
+        *(advertising(n, stopped(n), "http://{0}:2380,http://{0}:2390") for n in (1, 2)),
+    )
+    assert (found.verdict, found.acts, found.to_start) == (Verdict.RESTARTABLE, True, names(*THREE))
+    assert sum("Its peer URL has changed" in line for line in found.proof) == 3
+
+
+def test_only_member_with_the_default_url_and_name_is_not_forced() -> None:
+    listed = (replace(member(0), name="default", peer_urls=("http://localhost:2380",)),)
+    found = verdict(advertising(0, stopped(0, data(0, listed)), "http://{}:2380"))
+    assert (found.verdict, found.acts) == (Verdict.RESTARTABLE, True)
+    assert verdict(stayed(0, healthy(0, listed))).verdict is Verdict.UNFINISHED
+
+
+def test_data_on_hosts_with_other_names_and_addresses_needs_no_decision() -> None:
+    found = verdict(*(located(stopped(n), settings(n, new(n), ETCD_NAME=f"new{n}"), new(n)) for n in THREE))
+    assert (found.verdict, found.acts, ALL_READ in found.loss) == (Verdict.LOST, True, True)
+
+
+@pytest.mark.parametrize("url", ["http://localhost:2380", "http://10.9.9.9:2380", "https://{}:2380", "http://{}:2390"])
+@pytest.mark.parametrize("listen", ["http://{}:2380", "http://{}:2381"])
+def test_contradictory_settings_are_not_adopted(url: str, listen: str) -> None:
+    others = (advertising(n, leaderless(n), "http://{}:2390") for n in (0, 1))
+    (problem,) = verdict(*others, advertising(2, leaderless(2), url, listen)).problems
+    assert (problem.code, problem.host) == ("peer-url-mismatch", name(2))
+    assert "ETCD_INITIAL_ADVERTISE_PEER_URLS" in str(problem)
 
 
 def with_tls(n: int, *san: str) -> HostFacts:
