@@ -24,9 +24,9 @@ from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.platforms.registry import platforms_for
-from requorum.plugin import options, passwords, signals
+from requorum.plugin import options, passwords, put_back, signals
 from requorum.plugin.evidence import Evidence, loading_renderers
-from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, end_of, has_begun, outcome, tally
+from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
 from requorum.plugin.output.brief_failures import FailedStep, describe_failures
 from requorum.plugin.output.brief_steps import BriefFollower
@@ -114,7 +114,7 @@ class Controller(StepRunner):
         except KeyboardInterrupt:
             self.interrupt()
             self._refuse(session, f"The run was stopped by {signals.STOP_SIGNALS} before any step started.", RERUN)
-        except (NotConfirmedError, LockedError) as error:
+        except (NotConfirmedError, LockedError, put_back.PutBackError) as error:
             self._refuse(session, str(error), error.advice)
         except JournalError as error:
             self._refuse(session, str(error), JOURNAL_REMEDY)
@@ -158,7 +158,11 @@ class Controller(StepRunner):
             self._evidence.render_killed_runs()
         with reporting_progress(run, self._write, self._status):
             inspection.examine(run, breaking)
-        inspection.record_survey(run)
+        try:
+            if may_change and put_back.find_sources(run):
+                self._put_data_back(breaking)
+        finally:
+            inspection.record_survey(run)
         self._show_survey()
         if not may_change:
             for holder, hosts in run.holders().items():
@@ -184,6 +188,14 @@ class Controller(StepRunner):
                 resurvey_if_stale(run, breaking)
             self._approval.require(self.sites)
 
+    def _put_data_back(self, breaking: str) -> None:
+        refuse_if_locked(self.run, breaking)
+        if (note := untested_version_note(self.run)) and not self._config.option.allow_untested_version:
+            raise NotConfirmedError(note, UNTESTED_ADVICE)
+        put_back.put_data_back(self.run, self._config, self._write, breaking)
+        with reporting_progress(self.run, self._write, self._status):
+            inspection.examine(self.run, breaking)
+
     def _show_survey(self) -> None:
         has_failure_blocks = not self._config.option.collectonly
         shown_later = last_block.blocking_problems(self.run) if has_failure_blocks else ()
@@ -199,7 +211,9 @@ class Controller(StepRunner):
         """End the run before any step has started."""
         self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
         self._write("")
-        self._write(*last_block.outcome_line(self._last_record, UNCHANGED))
+        total = tally(self.run.journal)
+        changes = describe_run_changes(self.run.journal) if total.changed or total.unknown else UNCHANGED
+        self._write(*last_block.outcome_line(self._last_record, changes))
         verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
         reasons = [labelled("reason", why), labelled("next", advice)]
         others = last_block.unshown_refusal(self.run, self._screen.is_shown)

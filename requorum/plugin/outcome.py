@@ -148,7 +148,9 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         missing = (*(name for name in run.inventory.host_names if name not in healthy), *final.unknown_members)
     count = [f"{len(healthy)} of {len(healthy) + len(missing)} members are healthy."] if healthy else []
     awaits: list[str] = []
-    if refused:
+    if refused and not stopped and (total.changed or total.unknown):  # A refusal promises that nothing has changed.
+        result, code, answer = "failed", FAILED, [refused]
+    elif refused:
         result, code, answer = ("interrupted", INTERRUPTED, [refused]) if stopped else ("refused", REFUSED, [refused])
     elif unsuccessful := _unsuccessful(run, total, stopped=stopped, status=status, count=count):
         result, code, answer = unsuccessful

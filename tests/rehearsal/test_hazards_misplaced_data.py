@@ -26,8 +26,12 @@ from tests.rehearsal.hazards import (
     stop,
 )
 from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
+    run,
     state,
     written,
 )
@@ -50,29 +54,27 @@ def _behind(lab: Lab) -> list[Write]:
     return state(lab, "hazard-behind", make)
 
 
+def _follow(lab: Lab, refusal: Done, writes: list[Write]) -> None:
+    """Add the flag that a refusal prints, and assert that this ends the outage without a loss."""
+    [survivor] = set(re.findall(r"--survivor ([\w.-]+)", refusal.flat))
+    assert "--accept-loss" not in refusal.output
+    done = run(lab, "--survivor", survivor)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=["member.bak will be copied"])
+    assert_cluster_complete(lab, writes)
+
+
 @full
-@pytest.mark.parametrize("is_needed", [True, False])
-def test_data_moved_aside_by_hand_is_refused_until_resolved(lab3: Lab, is_needed: bool) -> None:
-    """The advice offers two commands: one puts the data back and loses no write, the other unblocks the recovery."""
+def test_data_moved_aside_by_hand_is_put_back(lab3: Lab) -> None:
     writes = _behind(lab3)
     in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
     done = refused(lab3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "--lost"])
-    option = r"put\s+it\s+back" if is_needed else r"move\s+it\s+out\s+of\s+the\s+way"
-    # Each host's remedy ends with how to declare that host lost.
-    advised = re.findall(rf"{option}:\n +([^\n]+).*?`--lost\s+(etcd-\d)", done.output, re.DOTALL)
-    commands = {host: command for command, host in advised}
-    assert sorted(commands) == LOST, done.output
-    in_parallel(lambda host: lab3.run(host, commands[host]), LOST)
-    if not is_needed:
-        assert_preconditions_pass(lab3)
-        return
-    restarts(lab3, writes, ["3 members have their data"])
+    _follow(lab3, done, writes)
 
 
 @full
 def test_moved_data_is_found_after_etcd_started_without_it(lab3: Lab) -> None:
     """The new WAL has no writes, and the data that was moved aside is still the newest."""
-    _behind(lab3)
+    writes = _behind(lab3)
     lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
     lab3.run("etcd-2", "rm -r /var/lib/etcd/member")
     start(lab3, ["etcd-1"])
@@ -80,7 +82,7 @@ def test_moved_data_is_found_after_etcd_started_without_it(lab3: Lab) -> None:
     wait.until(lambda: lab3.run("etcd-1", begun, check=False).returncode == 0, "etcd-1 has a log again", 30)
     stop(lab3, ["etcd-1"])
     says = ["There is etcd data in /var/lib/etcd/member.bak, but the data in /var/lib/etcd was never written to"]
-    refused(lab3, "unproven", says)
+    _follow(lab3, refused(lab3, "unproven", says), writes)
 
 
 @full

@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 
+from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.wording import (
-    RERUN,
-    command,
-    lines,
-    salvage_command,
-    set_lost,
+from requorum.diagnosis.verdict.unreachable import (
+    Survey,
+    addresses_of_host,
+    is_declared_lost,
+    reached_hosts,
+    unreachable_host_problem,
 )
+from requorum.diagnosis.wording import command, lines, rerun_with, salvage_command, set_lost
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.host import HostFacts
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import BACKUP_PREFIX
 from requorum.facts.nearby_data import SECONDS
 from requorum.inventory import Inventory
@@ -72,36 +75,102 @@ def describe_other_data(facts: HostFacts) -> str:
     return " ".join(found)
 
 
+def chosen_copy(inventory: Inventory, survey: Survey) -> str:
+    """Return the directory to put back because `--survivor` names its empty host; empty if there is none.
+
+    Only the operator knows that it is not an old copy. A `survivor` in the inventory may be left over, and does not count.
+    """
+    reached = reached_hosts(survey)
+    if any(facts.api.is_healthy for facts in reached):
+        return ""
+    return next((path for name, path, _ in _own_copies(reached) if name == inventory.decisions.survivor), "")
+
+
+def undecided_hosts(inventory: Inventory, survey: Survey) -> list[Problem]:
+    """Return the hosts that are neither inspected nor declared lost. They may have newer data, or be serving."""
+    return [
+        unreachable_host_problem(facts, addresses_of_host(name, inventory, survey), survey)
+        for name, facts in survey.items()
+        if isinstance(facts, UnreachableHost) and not is_declared_lost(name, inventory, survey)
+    ]
+
+
+def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
+    """Return why there is no verdict while the chosen copy is not in place."""
+    if not (path := chosen_copy(inventory, survey)):
+        return []
+    summary = f"{invocation.name('recovery')} first puts {path} back. The rest can be planned only after that."
+    return undecided_hosts(inventory, survey) or [Problem("data-not-in-place", inventory.decisions.survivor, summary)]
+
+
 def find_misplaced_data(
-    hosts: Iterable[HostFacts], inventory: Inventory, revision: int, max_revision: int = 0
+    hosts: Iterable[HostFacts], inventory: Inventory, survey: Survey, revision: int = 0, max_revision: int = 0
 ) -> list[Problem]:
-    """Return the empty hosts that have something which may be newer than `revision`, unless they are declared lost.
+    """Return the empty hosts that have something which may be newer than `revision`, unless it was given up.
 
     Args:
         hosts: The hosts to check.
         inventory: The inventory.
-        revision: The highest revision of a database that has its WAL.
+        survey: All hosts.
+        revision: The highest revision of a database that has its WAL; 0 if there is none.
         max_revision: The highest revision that the unapplied entries of those WALs can produce.
     """
-    problems = []
+    if revision and _is_loss_accepted(inventory):
+        return []
+    problems, (path, keep) = [], _propose_copy(inventory, reached_hosts(survey))
     for facts in hosts:
         if not inventory.host(facts.name).lost and _may_have_newer_data(facts, revision):
             summary, remedy = _explain(facts, revision, max_revision)
+            if keep:
+                remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
             abandon = f"To continue without this data, {set_lost(facts.name)}. Writes that only it has are then lost."
-            problems.append(
-                Problem("misplaced-data", facts.name, summary, lines(remedy, abandon), Decisions(lost=(facts.name,)))
-            )
+            decision = keep or Decisions(lost=(facts.name,))
+            problems.append(Problem("misplaced-data", facts.name, summary, lines(remedy, abandon), decision))
     return problems
 
 
 def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revision: int) -> str:
-    """Return which possibly newer data is ignored because its host is declared lost; empty if there is none."""
+    """Return which possibly newer data is ignored by the operator's decision; empty if there is none."""
     return "\n".join(
-        f"{facts.name} is declared lost, so its data was not inspected. Writes that only it has are lost. "
-        + describe_other_data(facts)
+        f"{facts.name} is {'declared lost' if inventory.host(facts.name).lost else 'not the survivor'}, "
+        f"so its data was not inspected. Writes that only it has are lost. {describe_other_data(facts)}"
         for facts in hosts
-        if inventory.host(facts.name).lost and _may_have_newer_data(facts, revision)
+        if (inventory.host(facts.name).lost or _is_loss_accepted(inventory)) and _may_have_newer_data(facts, revision)
     )
+
+
+def _is_loss_accepted(inventory: Inventory) -> bool:
+    return bool(inventory.etcd.survivor) and inventory.etcd.accept_loss
+
+
+def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:
+    """Return the host, path and data of each intact copy of an empty host's own member, newest first."""
+    found = [
+        (facts.name, copy.folder, copy.data)
+        for facts in reached
+        for copy in facts.nearby_data
+        if is_empty_host(facts) and not (facts.marker or copy.data.error or copy.data.crash or copy.data.busy)
+        if any(m.id == copy.data.node_id and {*m.peer_urls} & {*facts.conf.peer_urls} for m in copy.data.members)
+    ]
+    return sorted(found, key=lambda one: (one[2].last or (0, 0), one[2].revision or 0), reverse=True)
+
+
+def _propose_copy(inventory: Inventory, reached: Sequence[HostFacts]) -> tuple[str, Decisions]:
+    """Return the copy that is ahead of every member's data, with the flags that keep it. Both are empty if there is none."""
+    hosts = [facts for facts in reached if not inventory.host(facts.name).lost]
+    if inventory.decisions.survivor or not (copies := _own_copies(hosts)):
+        return "", Decisions()
+    name, path, best = copies[0]
+
+    def is_included(data: DataDir) -> bool:
+        is_earlier = (data.last or (0, 0)) <= (best.last or (0, 0)) and (data.revision or 0) <= (best.revision or 0)
+        return is_earlier and not data.error and data.cluster_id == best.cluster_id
+
+    if not all(f.data.error or is_included(f.data) for f in reached if f.data and not is_empty_host(f)):
+        return "", Decisions()
+    rest = [copy.data for facts in hosts if facts.name != name for copy in facts.nearby_data]
+    has_all = all(map(is_included, rest)) and all(f.db_only_revision <= (best.revision or 0) for f in hosts)
+    return path, Decisions(survivor=name, accept_loss=not has_all)
 
 
 def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
@@ -114,8 +183,16 @@ def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
 
 def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, str]:
     """Return the summary and the remedy for a host that may have newer data."""
+    conf = facts.conf
+    if f"{conf.data_dir}/member/wal" in facts.machine.nearby_data:
+        summary = f"There is a WAL in {conf.data_dir}/member/wal, but none in {conf.wal_dir}."
+        return summary, f"If it is this member's WAL, correct {conf.locate('wal-dir')}."
     if facts.machine.nearby_data:
-        return _explain_nearby_data(facts, facts.machine.nearby_data)
+        in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
+        summary = f"There is etcd data in {', '.join(facts.machine.nearby_data)}, but {in_place.format(conf.data_dir)}."
+        if _own_copies([facts]):
+            return summary, f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
+        return summary, lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())
     if facts.db_only_revision <= revision:
         return (
             f"{_SEARCH_TIMED_OUT} Its data may have been moved there.",
@@ -130,33 +207,4 @@ def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, s
         f"Find its WAL and put it back into {facts.conf.wal_dir}.",
         "If the WAL is gone for good and you need this database, salvage it:",
         salvage_command(),
-    )
-
-
-def _explain_nearby_data(facts: HostFacts, nearby: tuple[str, ...]) -> tuple[str, str]:
-    """Return the summary and the remedy for data near the data directory. The first path serves as the example."""
-    conf = facts.conf
-    data_dir, source = PurePosixPath(conf.data_dir), PurePosixPath(nearby[0])
-    target, clear = data_dir / "member", ""
-    if source == target / "wal":
-        return (
-            f"There is a WAL in {source}, but none in {conf.wal_dir}, which the settings specify.",
-            f"If it is this member's WAL, set {conf.locate('wal-dir')} to {source} before etcd starts. {RERUN}",
-        )
-    if not facts.machine.data_exists and source.name == "member":
-        source, target = source.parent, data_dir
-    elif "member" in facts.machine.data_entries:
-        # The test keeps a second run of the command from setting aside what the first has put back.
-        clear = f"test -d {source} && {set_aside_command(str(target))} && "
-        if source.is_relative_to(target):
-            source = target.with_name(BACKUP_PREFIX + target.name) / source.relative_to(target)
-    in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
-    summary = f"There is etcd data in {', '.join(nearby)}, but {in_place.format(conf.data_dir)}."
-    return summary, lines(
-        "If it is this member's newest data, stop etcd and put it back:",
-        command(f"{clear}mv -T {source} {target}"),
-        f"Or set {conf.locate('data-dir')} to {source.parent}." if source.name == "member" else "",
-        "If it is of no use, move it out of the way:",
-        *(command(set_aside_command(path)) for path in nearby),
-        RERUN,
     )

@@ -16,18 +16,14 @@ from pathlib import PurePosixPath
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.diagnosis.hazards.misplaced_data import undecided_hosts
 from requorum.diagnosis.preflight.signers import host_time
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.restore.records import RestoredCluster, find_restored_cluster, find_unfinished
 from requorum.diagnosis.verdict import rules
 from requorum.diagnosis.verdict.lineage import host_of
 from requorum.diagnosis.verdict.members import Hosts, may_join
-from requorum.diagnosis.verdict.unreachable import (
-    addresses_of_host,
-    is_declared_lost,
-    unreachable_host_problem,
-    unreachable_member_problem,
-)
+from requorum.diagnosis.verdict.unreachable import is_declared_lost, unreachable_member_problem
 from requorum.diagnosis.wording import (
     RERUN,
     acceptance,
@@ -276,12 +272,7 @@ def _missing_hosts(hosts: Hosts, cluster: RestoredCluster) -> list[Problem]:
 
 def _host_may_be_running(hosts: Hosts) -> list[Problem]:
     """Refuse while a host is neither inspected nor declared lost. It may have newer data, or be serving."""
-    inventory, survey = hosts.inventory, hosts.survey
-    return [
-        unreachable_host_problem(facts, addresses_of_host(name, inventory, survey), survey)
-        for name, facts in survey.items()
-        if isinstance(facts, UnreachableHost) and not is_declared_lost(name, inventory, survey)
-    ]
+    return undecided_hosts(hosts.inventory, hosts.survey)
 
 
 def _member_without_host(hosts: Hosts) -> list[Problem]:

@@ -96,8 +96,10 @@ def unsupported_host(hosts: Hosts) -> list[Problem]:
 
 
 def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
-    """Refuse if data exists only in files that a running etcd has open."""
-    return deleted_data.find_deleted_data(hosts.survey)
+    """Refuse if data exists only in files that a running etcd has open, or has yet to be put back."""
+    return deleted_data.find_deleted_data(hosts.survey) or misplaced_data.find_pending_copy(
+        hosts.inventory, hosts.survey
+    )
 
 
 def member_on_two_hosts(hosts: Hosts) -> list[Problem]:
@@ -219,7 +221,7 @@ def sender_has_lost_its_directory(quorum: Quorum) -> list[Problem]:
     """Refuse if the member that would send its data to a joiner or a backup cannot read it."""
     if not quorum.failed and not quorum.joiners:
         return []
-    return deleted_data.problems_before_join(quorum.anchor, quorum.leader, quorum.hosts.healthy)
+    return deleted_data.problems_before_join(quorum.anchor, quorum.leader)
 
 
 def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
@@ -319,7 +321,7 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     if any(facts.data is not None and facts.data.unwritten for facts in current):
         remedy = lines(remedy, "If this cluster is new and never had any data, start etcd on its hosts by hand.")
     return [
-        *misplaced_data.find_misplaced_data(current, hosts.inventory, 0),
+        *misplaced_data.find_misplaced_data(current, hosts.inventory, hosts.survey),
         Problem("no-usable-data", "", summary, remedy),
         *connection_problems(hosts.survey),
     ]
@@ -347,6 +349,7 @@ def data_in_wrong_place(outage: Outage) -> list[Problem]:
     return misplaced_data.find_misplaced_data(
         [*outage.emptied, *others],
         outage.hosts.inventory,
+        outage.survey,
         max(c.revision for c in ranked),
         max(c.max_revision for c in ranked),
     )

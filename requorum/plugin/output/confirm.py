@@ -96,11 +96,16 @@ def confirm(run: Run, config: pytest.Config, write: Write) -> None:
     Raises:
         NotConfirmedError: the operator typed something else, or there is no terminal.
     """
-    cluster, text = run.inventory.cluster, confirmation_text(run, is_brief=is_brief(config))
+    text = confirmation_text(run, is_brief=is_brief(config))
     write(f"\n{text}", "")
     listing = (labelled(*item) for item in Procedures(run).leading.listing())
     text = "\n\n".join((*listing, text))  # the text refers to the listing, which is already on the screen
-    file = run.keep(CONFIRMATION, f"{text}\n".encode(errors="backslashreplace"))
+    ask(run, config, write, text, run.keep(CONFIRMATION, f"{text}\n".encode(errors="backslashreplace")))
+
+
+def ask(run: Run, config: pytest.Config, write: Write, text: str, file: str = "") -> None:
+    """Get and record the confirmation of a text that has been shown. Raises NotConfirmedError."""
+    cluster = run.inventory.cluster
 
     def record(how: str, *, given: bool) -> None:
         run.journal.add(Confirmed(how, run.operator, given, text, file))

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.open_files import OpenFile
@@ -27,7 +27,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, commands, starts, text
+from tests.unit.diagnosis.messages import advice, codes, text
 
 MEMBER = "/var/lib/etcd/member"
 DELETED = (OpenFile(9, f"{MEMBER}/snap/db (deleted)"), OpenFile(13, f"{MEMBER}/wal/0-0.wal (deleted)"))
@@ -55,32 +55,25 @@ def test_deleted_data_of_a_running_member_is_not_gone(lost: tuple[int, ...]) -> 
     hosts = survey(stopped(0), gone(1), unreachable(2) if 2 in lost else emptied(2))
     found = diagnose(inventory(lost=lost), hosts)
     output = refused(found)
-    assert codes(found)[0] == ("data-dir-deleted", name(1))
-    assert codes(found)[-1] == ("open-data-not-replicated", "")
+    assert codes(found) == [("data-dir-deleted", name(1))]
     assert f"{name(1)}: Do not stop or restart etcd or the host" in output
-    assert "cp /proc/100/fd/9 /root/etcd-100/db && cp /proc/100/fd/13 /root/etcd-100/0-0.wal" in output
-    assert f"install -d -m 700 -o etcd {MEMBER} {MEMBER}/snap {MEMBER}/wal" in output
-    assert starts(found) == [(name(0), "systemctl start etcd")]
+    assert "It puts the open files back" in output
 
 
 def test_older_copy_under_a_running_member_is_not_its_data() -> None:
     """Otherwise the copy on the disk is forced, although the process has newer data."""
     alone = with_open_files(facts(0, data=data(0)))
     found = diagnose(inventory(), survey(alone, emptied(1), emptied(2)))
-    output = refused(found)
-    assert f"If no quorum forms, stop etcd on {name(0)}.\nPut the saved db into {MEMBER}/snap" in output
-    assert f"mv -T {MEMBER} {MEMBER}.found && install -d" in output
-    assert (name(1), "systemctl disable --now etcd") in commands(found)
+    assert "It puts the open files back" in refused(found)
+    assert processes_to_save([alone, emptied(1)]) == {name(0): alone.processes[0]}
 
 
-@pytest.mark.parametrize(
-    ("files", "remedy"),
-    [(MOVED, f"mv -T /var/lib/etcd/old {MEMBER}\n"), (HIDDEN, "findmnt -T /var/lib/etcd")],
-)
-def test_data_that_was_only_moved_or_hidden_is_put_back(files: tuple[OpenFile, ...], remedy: str) -> None:
-    output = refused(diagnose(inventory(), survey(stopped(0), gone(1, files), emptied(2))))
-    assert remedy in output
-    assert "fd/9" not in output
+def test_moved_files_are_put_back_but_never_below_a_missing_mount() -> None:
+    unmounted = replace(gone(2), machine=machine(2, has_wal=False, unmounted=("/var/lib/etcd",)))
+    assert list(processes_to_save([gone(0, MOVED), gone(1, HIDDEN), unmounted])) == [name(0)]
+    output = refused(diagnose(inventory(), survey(stopped(0), gone(1, HIDDEN), unmounted)))
+    assert "findmnt -T /var/lib/etcd" in output
+    assert "mount /var/lib/etcd" in output
 
 
 def test_quorum_is_not_trusted_next_to_such_a_member() -> None:
@@ -89,7 +82,7 @@ def test_quorum_is_not_trusted_next_to_such_a_member() -> None:
     Treated as a failed member, this one would be fenced and lose its data.
     """
     output = refused(diagnose(inventory(), survey(gone(0), healthy(1, leader=1), healthy(2, leader=1))))
-    assert f"whether {name(1)}, {name(2)} have your data" in output
+    assert "This may be the newest data" in output
 
 
 def test_open_files_are_saved_before_any_remedy_that_stops_etcd() -> None:
@@ -105,7 +98,7 @@ def test_healthy_member_gets_a_warning_and_the_cluster_stays_healthy() -> None:
     assert (found.verdict, found.may_continue) == (Verdict.HEALTHY, True)
     [problem] = check_data_directory(one)
     assert str(problem) in found.proof
-    assert "only while all other members are healthy" in problem.remedy
+    assert list(processes_to_save([healthy(0), one, healthy(2)])) == [name(1)]
     assert check_data_directory(healthy(0)) == []
 
 
@@ -116,7 +109,7 @@ def test_joiner_does_not_get_its_data_from_such_a_member() -> None:
         for n in (1, 0)
     )
     assert (leads.verdict, leads.may_continue) == (Verdict.DEGRADED, False)
-    assert "etcdctl move-leader a0" in advice(leads)
+    assert "It puts the open files back" in advice(leads)
     assert (follows.verdict, follows.may_continue, follows.survivor) == (Verdict.DEGRADED, True, name(0))
 
 
@@ -126,15 +119,14 @@ def test_host_that_is_no_longer_a_member_does_not_join_through_it_either() -> No
         inventory(), survey(healthy(0, two, leader=1), with_open_files(healthy(1, two, leader=1)), emptied(2))
     )
     assert (found.joiners, found.may_continue) == ((name(2),), False)
-    assert "etcdctl move-leader a0" in advice(found)
+    assert "It puts the open files back" in advice(found)
 
 
-def test_only_member_is_never_stopped_before_its_files_are_saved() -> None:
-    output = check_data_directory(with_open_files(healthy(0, members(0))))[0].remedy
-    assert "kill -STOP 100 && mkdir -p /root/etcd-100 && cp " in output
-    assert "only while all other members" not in output
-    before, _, after = output.partition("kill -KILL 100")  # etcd restarts at once, on whatever is in the directory
-    assert ("Put the saved db into" in before, "Start etcd unless it restarts" in after) == (True, True)
+@pytest.mark.parametrize(("leader", "saved"), [(0, []), (1, [name(1)])])
+def test_follower_that_the_quorum_needs_keeps_running(leader: int, saved: list[str]) -> None:
+    hosts = [healthy(0, leader=leader), with_open_files(healthy(1, leader=leader)), emptied(2)]
+    assert list(processes_to_save(hosts)) == saved
+    assert list(processes_to_save(hosts[:2])) == saved, "the third host is unreachable"
 
 
 WAL = (OpenFile(13, "/srv/wal/0-0.wal"),)
@@ -148,7 +140,7 @@ def test_other_etcd_or_wal_configured_elsewhere_is_not_reported_as_deleted() -> 
     for running in (other, FLAGGED, BEFORE_AN_EDIT):
         assert check_data_directory(replace(healthy(0), conf=conf(0, THREE), processes=(running,))) == []
     deleted = replace(BEFORE_AN_EDIT, only_open=(OpenFile(13, "/srv/wal/0-0.wal (deleted)"),))
-    assert "cp /proc/100/fd/13" in check_data_directory(replace(healthy(0, members(0)), processes=(deleted,)))[0].remedy
+    assert processes_to_save([replace(healthy(0, members(0)), processes=(deleted,))]) == {name(0): deleted}
 
 
 @pytest.mark.parametrize("running", [FLAGGED, BEFORE_AN_EDIT])

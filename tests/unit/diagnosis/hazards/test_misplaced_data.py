@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.hazards.misplaced_data import set_aside_command
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.misplaced_data import chosen_copy, set_aside_command
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import candidates
@@ -16,6 +17,7 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.facts.host import HostFacts
 from requorum.facts.nearby_data import NearbyData
+from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     STOPPED,
     conf,
@@ -31,7 +33,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, proof
+from tests.unit.diagnosis.messages import advice, codes, proof
 from tests.unit.facts.samples import VERSIONS, Sample
 
 BAK = "/var/lib/etcd/member.bak"
@@ -77,6 +79,9 @@ def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) ->
     assert (declared.verdict, declared.acts) == (Verdict.LOST, True)
     assert f"{name(1)} is declared lost, so its data was not inspected" in declared.loss
     assert expected in declared.loss
+    flags = with_decisions(inventory(), Decisions(survivor=name(0), accept_loss=True))
+    accepted = diagnose(flags, survey(leaderless(0), host, emptied(2)))
+    assert (accepted.verdict, accepted.acts, expected in accepted.loss) == (Verdict.LOST, True, True)
 
 
 @pytest.mark.parametrize("host", [near(BAK), database_only(51)], ids=["moved aside", "without its WAL"])
@@ -115,7 +120,7 @@ def test_misplaced_data_is_reported_when_no_host_has_its_data() -> None:
     refused = diagnose(inventory(), survey(near(BAK), unreachable(0), unreachable(2)))
     assert refused.verdict is Verdict.UNPROVEN
     assert f"{name(1)}: Its data is gone. There is etcd data in {BAK}." in proof(refused)
-    assert "put it back" in refused.advice[0]
+    assert refused.problems[0].code == "misplaced-data"
 
 
 def wal_data(n: int, **more: object) -> DataDir:
@@ -167,7 +172,7 @@ def test_old_copy_blocks_nothing(own: HostFacts) -> None:
 def test_copy_that_may_be_newer_is_not_ignored(copy: DataDir) -> None:
     refused = diagnose_with_copy(copy)
     assert (refused.verdict, refused.acts) == (Verdict.UNPROVEN, False)
-    assert any("put it back" in line for line in refused.advice)
+    assert ("misplaced-data", name(1)) in codes(refused)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -218,33 +223,31 @@ def test_wal_in_the_default_place_is_not_gone_because_the_settings_point_elsewhe
     assert "WAL in /var/lib/etcd/member/wal, but none in /fast/wal" in proof(refused)
 
 
-AWAY = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-backup-member && "
+KEEP = Decisions(survivor=name(1))
 
 
 @pytest.mark.parametrize(
-    ("host", "back"),
+    ("copy", "decisions"),
     [
-        (near(BAK), f"  mv -T {BAK} /var/lib/etcd/member\n"),
-        (near(BAK, data_entries=("member",)), f"  test -d {BAK} && {AWAY}mv -T {BAK} /var/lib/etcd/member\n"),
-        (
-            near("/var/lib/etcd/member/old", data_entries=("member",)),
-            f"  test -d /var/lib/etcd/member/old && {AWAY}mv -T /var/lib/etcd/openshift-backup-member/old /var/lib/etcd/member\n",
-        ),
-        (
-            near("/var/lib/etcd.old/member", data_exists=False),
-            "  mv -T /var/lib/etcd.old /var/lib/etcd\n",
-        ),
-        (near("/var/lib/etcd/x/member"), "/var/lib/etcd/member\nOr set ETCD_DATA_DIR in /etc/etcd/etcd.conf to /var/lib/etcd/x"),
+        (wal_data(1, last=(2, 101), revision=51), KEEP),
+        (wal_data(2, last=(2, 101), revision=51), Decisions(lost=(name(1),))),
+        (wal_data(1, last=(2, 101), revision=51, cluster=0xC2), Decisions(lost=(name(1),))),
+        (wal_data(1, last=(2, 101), revision=51, error="torn"), Decisions(lost=(name(1),))),
     ],
-)  # fmt: skip
-def test_command_that_puts_the_data_back(host: HostFacts, back: str) -> None:
-    """It overwrites nothing that etcd has created there since, and follows data that is inside that directory."""
-    (remedy,) = (line for line in found(host).advice if "put it back" in line)
-    assert back in remedy
-    assert (
-        f"  mv --backup=numbered -T {host.machine.nearby_data[0]} "
-        f"{host.machine.nearby_data[0].rpartition('/')[0]}/openshift-backup-" in remedy
-    )
+    ids=["own", "another member's", "another cluster's", "damaged"],
+)
+def test_only_the_members_own_newest_data_is_proposed(copy: DataDir, decisions: Decisions) -> None:
+    assert diagnose_with_copy(copy).problems[-1].decisions == decisions
+
+
+def test_copy_is_put_back_only_by_a_flag_without_quorum_and_with_every_host_accounted_for() -> None:
+    host = replace(near(BAK), nearby_data=(NearbyData("/old", wal_data(1)), NearbyData(BAK, data(1))))
+    hosts, chosen = survey(emptied(0), host, emptied(2)), with_decisions(inventory(), KEEP)
+    assert chosen_copy(chosen, hosts) == BAK
+    assert chosen_copy(replace(chosen, decisions=Decisions()), hosts) == ""
+    assert chosen_copy(chosen, survey(healthy(0), host, healthy(2))) == ""
+    assert codes(diagnose(chosen, hosts)) == [("data-not-in-place", name(1))]
+    assert codes(diagnose(chosen, survey(emptied(0), host, unreachable(2)))) == [("host-not-declared-lost", name(2))]
 
 
 def test_data_can_be_set_aside_repeatedly(tmp_path: Path) -> None:
@@ -254,13 +257,3 @@ def test_data_can_be_set_aside_repeatedly(tmp_path: Path) -> None:
         (tmp_path / "member/db").write_text(turn, encoding="utf-8")
         subprocess.run(["bash", "-c", set_aside_command(f"{tmp_path}/member")], check=True)
     assert sorted(path.read_text(encoding="utf-8") for path in tmp_path.glob("openshift-backup-member*/db")) == [*"123"]
-
-
-def test_repeated_command_does_not_set_aside_the_data_that_it_put_back(tmp_path: Path) -> None:
-    for directory, content in {"member": "fresh", "member.bak": "old"}.items():
-        (tmp_path / directory).mkdir()
-        (tmp_path / directory / "db").write_text(content, encoding="utf-8")
-    (remedy,) = (line for line in found(near(BAK, data_entries=("member",))).advice if "put it back" in line)
-    command = remedy.partition("put it back:\n")[2].splitlines()[0].replace("/var/lib/etcd", str(tmp_path))
-    assert [subprocess.run(["bash", "-c", command], check=False).returncode for _ in "12"] == [0, 1]
-    assert (tmp_path / "member/db").read_text(encoding="utf-8") == "old"

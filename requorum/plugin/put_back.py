@@ -1,0 +1,95 @@
+"""Put deleted or misplaced member files back before the verdict, under a confirmation of its own.
+
+The verdict selects the steps of the runbook, and it cannot be given while a member's data is not in its directories. So
+this is not one of those steps. It deletes nothing, and the run then surveys the hosts again.
+"""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from requorum import invocation
+from requorum.audit.records import Planned, PlannedStep, StepBegan, StepEnded
+from requorum.diagnosis.hazards.blockers import find_blockers
+from requorum.diagnosis.hazards.deleted_data import processes_to_save
+from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
+from requorum.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.engine.run import Run
+from requorum.facts.process import Process
+from requorum.operations.put_back import put_back
+from requorum.plugin.outcome import RERUN
+from requorum.plugin.output.confirm import FRESH_SECONDS, NotConfirmedError, ask
+from requorum.plugin.output.layout import labelled, wrap
+from requorum.plugin.output.screen import Write
+from requorum.procedures import inspection
+from requorum.procedures.salvage import is_restoring
+
+_NUMBER, _TITLE, _STAGE = 9, "Put the member's data back", "1 survey"
+
+
+class PutBackError(Exception):
+    """The files could not be put back on some host."""
+
+    advice = f"Do not stop or restart etcd there. Correct the cause. {RERUN}"
+
+
+def find_sources(run: Run) -> dict[str, Process | str]:
+    """Return, by host, the process or directory whose files this run puts back. No approved plan covers that."""
+    reached, inventory = list(run.reached.values()), run.inventory
+    if run.mode != "recovery" or run.approved_plan or is_restoring(run):
+        return {}
+    sources: dict[str, Process | str] = {**processes_to_save(reached)}
+    if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):
+        sources.setdefault(inventory.decisions.survivor, path)
+    is_blocked = sources and (runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory))
+    return {} if is_blocked else sources
+
+
+def put_data_back(run: Run, config: pytest.Config, write: Write, breaking: str) -> None:
+    """Confirm, lock the hosts and put the files back. Raises NotConfirmedError, LockedError and PutBackError."""
+    text = _describe(run)
+    write(f"\n{text}", "")
+    ask(run, config, write, text)
+    run.lock_all_hosts()
+    if time.monotonic() - run.surveyed_at > FRESH_SECONDS:
+        inspection.examine(run, breaking)
+        if _describe(run) != text:
+            raise NotConfirmedError("The cluster has changed since you confirmed.", RERUN)
+    sources, errors = find_sources(run), []
+    steps = tuple(PlannedStep(f"put_back[{name}]", _NUMBER, _TITLE, name, _STAGE, "") for name in sources)
+    run.journal.add(Planned(steps))
+    for one in steps:  # A failure on one host is no reason to leave the files of the next one unsaved.
+        run.journal.add(StepBegan(one.step, one.host))
+        with run.running(one.step, one.host):
+            error = run.executor(one.step).attempt(put_back(run.reached[one.host], sources[one.host], run.name))
+        run.journal.add(StepEnded(one.step, one.host, "failed" if error else "passed", error))
+        if error:
+            errors.append(f"The data of {one.host} could not be put back: {error}")
+    if errors:
+        raise PutBackError("\n".join(errors))
+    write("", "")
+
+
+def _describe(run: Run) -> str:
+    parts = [f"This run will first put data of cluster {run.inventory.cluster} back in place."]
+    for name, source in find_sources(run).items():
+        directory = run.reached[name].conf.data_dir
+        if isinstance(source, Process):
+            what = (
+                f"etcd (process {source.pid}) is running on files that were deleted or moved, and may exit at any moment. "
+                f"It will be frozen, its open files will be copied to {directory}, and it will then be killed. "
+                "If the quorum needs this member, writes stop until the recovery has restored it."
+            )
+        else:
+            what = (
+                f"etcd will be stopped, and {source} will be copied to {directory}. "
+                "If that is an old copy, later writes that no other member has are lost."
+            )
+        parts.append(labelled("Put back:", f"{name}. {what}"))
+    closing = (
+        f"Files that are in the way are moved aside. {invocation.name('abort')} does not undo this. "
+        "The run then surveys the hosts again, and asks before it changes anything else."
+    )
+    return "\n".join([*parts, wrap(closing, "")])
