@@ -66,7 +66,8 @@ def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
     """The diagnosis has checked the binary, the disk, the ports and the certificates."""
     with precondition("the host can reach the peer port of every other member"):
         peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
-        require(problem for peer in peers for problem in check_reaches_peer(host.etcd, peer))
+        if blocked := [problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)]:
+            require(Starter(cluster).check_network() or blocked)
 
 
 @step(24.5, "Back up the data before the start", on=copied_members, when=QUORUM, parallel=True)
@@ -102,7 +103,7 @@ def test_start_members(cluster: Cluster) -> None:
     with precondition("no member would start with --force-new-cluster", after=30):
         for etcd in starter.members:
             require(check_not_forced(etcd.read_facts("unit", "process")))
-    with action("start etcd on one host after another, and wait until each member serves") as executor:
+    with action("start or restart etcd on one host after another, and wait until each member serves") as executor:
         require(starter.start_in_order(executor))
         require(starter.await_quorum(executor))
     with postcondition("every started member serves a linearizable read"):

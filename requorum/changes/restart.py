@@ -9,6 +9,7 @@ from requorum.changes.base import Change, quote
 from requorum.changes.service import api_from_data, started
 from requorum.changes.start_log import WATCH_LOG
 from requorum.facts.host import HostFacts
+from requorum.facts.open_files import ONLY_OPEN
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.shell import PROBE
 
@@ -47,6 +48,35 @@ chmod -R u+rwX {paths} && chown -R -- {quote(self.owner)} {paths} && sync {paths
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, machine=replace(facts.machine, wrong_owner=""))
+
+
+@dataclass(frozen=True)
+class KillHung(Change):
+    """Kill a hung etcd, which would ignore SIGTERM. One that responds again is left to the ordinary stop."""
+
+    pid: int
+    started: int
+    """The start time, which tells the process from a later one with the same ID."""
+    thaw: str = field(default="", compare=False, repr=False)
+    """The command that resumes a frozen unit or a paused container, which could not be stopped otherwise."""
+
+    def describe(self) -> str:
+        return f"kill -KILL {self.pid} (etcd is hung)"
+
+    def test(self) -> str:
+        return f"""local stat
+{{ read -r stat < /proc/{self.pid}/stat; }} 2>/dev/null || return 0
+read -ra stat <<< "${{stat##*) }}"
+[[ ${{stat[0]}} == Z || ${{stat[19]}} != {self.started} ]] ||
+  {{ [ -z "$killed" ] && PATIENCE=1s ctl endpoint status &> /dev/null; }}"""
+
+    def act(self) -> str:
+        return f"""{ONLY_OPEN}only_open /proc/{self.pid}
+[[ $held != *' (deleted)'* ]] || {{ echo "etcd has the only copy of deleted files, so it was not killed." >&2; return 1; }}
+found() {{ echo "Process {self.pid} has survived SIGKILL. The disk of $etcd_data_dir may not be responding."; }}
+killed=yes
+kill -KILL {self.pid}
+timeout 10 {self.thaw or "true"} &> /dev/null || true"""
 
 
 @dataclass(frozen=True)

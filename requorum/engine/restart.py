@@ -7,8 +7,10 @@ from collections.abc import Collection
 from requorum import operations
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.changes.restart import EXITED
-from requorum.diagnosis.preflight.stopped import exit_problem
+from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.survey.leaderless import probe_members
+from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
 
@@ -34,8 +36,12 @@ class Starter:
         """
         problems: list[Problem] = []
         for etcd in self.members:
+            if etcd.surveyed.hung_process:
+                executor.apply(operations.etcd.stop(etcd.surveyed))
             facts = etcd.read_facts("unit")
             self._started_at[etcd.name] = int(etcd.clock.timestamp())
+            if is_stopped(etcd.surveyed):
+                executor.apply(operations.etcd.restore_wal_for_rejoin(facts))
             executor.apply(operations.etcd.clear_force_and_fence(facts))
             executor.attempt(operations.etcd.start_without_quorum(facts))  # If this fails, the wait finds out why.
             problems += self._wait(executor, etcd, serves=False)
@@ -44,7 +50,7 @@ class Starter:
         return problems
 
     def await_quorum(self, executor: Executor) -> list[Problem]:
-        """Wait until the started members and the survivor serve, and return any member that exits instead."""
+        """Wait until the started members and the survivor serve, and return why they do not."""
         found = self._cluster.diagnosis
         for name in dict.fromkeys((*self._started_at, *(found.members if found.down else ()))):
             if name in self._without:
@@ -53,11 +59,35 @@ class Starter:
                 problems = self._wait(executor, self._cluster.member(name), serves=True)
             except ChangeStoppedError:  # It may lack a quorum because another member has exited since its start.
                 problems = [one for etcd in self.members for one in self._wait(executor, etcd, serves=False)]
+                problems = problems or self._explain_timeout(executor)
                 if not problems:
                     raise
             if problems:
                 return problems
         return []
+
+    def check_network(self) -> list[Problem]:
+        """Probe the members now, and return what outside etcd keeps them from serving."""
+        hosts = self._probe()
+        return check_running(hosts, hosts)
+
+    def _probe(self) -> list[HostFacts]:
+        cluster, found = self._cluster, self._cluster.diagnosis
+        names = [f.name for f in cluster.reached if f.name in {*found.members, *found.to_start} - {*self._without}]
+        hosts = [cluster.member(name).read_facts("process", "api", "mark", "conf") for name in names]
+        return list(probe_members(cluster.run.remotes, hosts).values())
+
+    def _explain_timeout(self, executor: Executor) -> list[Problem]:
+        """Return why running members do not serve. Without an outside cause, record that starting them has not helped."""
+        hosts = self._probe()
+        failed = [facts for facts in hosts if not facts.api.is_healthy]
+        if problems := check_running(failed, hosts):
+            return problems
+        for facts in (facts for facts in failed if facts.name in self._started_at):
+            reason = describe_failure(facts)
+            executor.apply(operations.restart.record_exit(facts, reason))
+            problems.append(exit_problem(facts, reason))
+        return problems
 
     def _wait(self, executor: Executor, etcd: EtcdMember, *, serves: bool) -> list[Problem]:
         since = self._started_at.get(etcd.name, int(etcd.surveyed.machine.clock))

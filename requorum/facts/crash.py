@@ -53,6 +53,10 @@ _OTHER_CAUSE = re.compile(
     r"permission denied|not permitted|no space left|quota exceeded|read-only file system|too many open files"
     r"|allocate memory|out of memory|already locked"
 )
+_ENVIRONMENT = re.compile(
+    r"verify(ing)? flags|flag provided|invalid (boolean )?value|conflicting environment| --[a-z]+-|listen tcp|no such host"
+    r"|x509|tls: |\.(crt|key|pem)\b|Failed at step |docker: Error|[Dd]ependency failed|oom-kill|flocked|input/output error"
+)
 _BAD_ACCESS = re.compile(r"panic: runtime error|fatal error: fault")
 _FRAME = re.compile(r"(?!runtime[./]|panic\()[\w./-]+\.[\w(*).]+\(.*\)$")
 _SLACK_SECONDS = 1
@@ -78,6 +82,11 @@ def parse(output: str) -> Crash | None:
         if is_damaged or _CONTRADICTED.search(text):
             return Crash("".join(filter(str.isprintable, text))[:200], is_damaged)
     return None
+
+
+def has_outside_cause(log: str) -> bool:
+    """Return whether the lines of a failed start blame the settings or the host, which new data would not change."""
+    return bool(_OTHER_CAUSE.search(log) or _ENVIRONMENT.search(log))
 
 
 def _timed_lines(log: str) -> Iterator[tuple[float, str]]:

@@ -12,6 +12,7 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.versions import capabilities
 from requorum.facts import api as members
 from requorum.facts import ca, certificate_requests, certificates, machine, marker, preamble, process, service, v2_api
+from requorum.facts.activity import Activity, State
 from requorum.facts.addresses import Move
 from requorum.facts.advisor import RuntimeAdvisor
 from requorum.facts.agreement import Agreement
@@ -23,6 +24,7 @@ from requorum.facts.clients import ClientState
 from requorum.facts.machine import Machine
 from requorum.facts.marker import Baseline, Marker, Restore
 from requorum.facts.nearby_data import NearbyData
+from requorum.facts.peers import Link
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
 from requorum.facts.v2_api import NOT_QUERIED, V2
@@ -114,6 +116,17 @@ class HostFacts:
     """Why a repair replaces this member, although its own facts show no fault."""
     may_start: bool = False
     """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
+    activity: Activity | None = None
+    """What its process is doing; None unless it runs without serving and was observed."""
+    links: tuple[Link, ...] = ()
+    """Whether it reaches the other members. They are probed only if a running member should have a leader and has none."""
+
+    @property
+    def hung_process(self) -> Process | None:
+        """The process that hangs and may be killed. One that has deleted files open has their only copy, and may not."""
+        if self.activity is None or self.activity.state is not State.HUNG:
+            return None
+        return None if any(file.is_deleted for file in self.activity.process.only_open) else self.activity.process
 
     @property
     def advisor(self) -> RuntimeAdvisor[HostFacts]:

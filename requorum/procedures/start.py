@@ -75,7 +75,10 @@ class StartRepair(Repair):
             denied = Problem(PERMISSIONS, name, "etcd's user cannot open its data.")
             yield from check_ownership(self.run.reached[name]) or [denied]
         for name in self._stopped:
-            yield Problem("member-stopped", name, "etcd is stopped. Its data is intact, so starting it is enough.")
+            if name in self._hung:
+                yield Problem("member-hung", name, "etcd does not respond and makes no progress. It needs a restart.")
+            else:
+                yield Problem("member-stopped", name, "etcd is stopped. Its data is intact, so starting it is enough.")
 
     def describe(self) -> str:
         """Return what happens to the stopped members."""
@@ -85,6 +88,7 @@ class StartRepair(Repair):
     def consequences(self) -> Iterator[Item]:
         """Yield whose files are corrected, and the order of the starts."""
         yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
+        yield from about(self._hung, "Hung", "etcd does not respond and makes no progress. It will be killed.")
         yield from about(self._stopped, "Start", self.describe())
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
@@ -94,6 +98,10 @@ class StartRepair(Repair):
     @property
     def _stopped(self) -> list[str]:
         return [name for name in self.run.current_diagnosis.to_start if name in self.work.hosts]
+
+    @property
+    def _hung(self) -> list[str]:
+        return [name for name in self._stopped if self.run.reached[name].hung_process]
 
     @property
     def _wrong_owners(self) -> list[str]:

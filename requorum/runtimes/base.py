@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import Protocol
 
 from requorum.changes import Change
 from requorum.changes.backup import snapshot_cleanup
+from requorum.changes.restart import KillHung
 from requorum.etcd.config.env_file import FORCE_LINES, UNFORCE, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
 from requorum.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
@@ -96,6 +98,12 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         """
         disk = facts.machine.provisions.disk("data")
         return self.container_user(facts)[0] if disk is not None and disk.owner == 0 else ""
+
+
+def kill_if_hung(facts: HostFacts, *thaw: str) -> list[Change]:
+    """Return what has to precede the stop of a hung etcd. `thaw` are the words of `KillHung.thaw`."""
+    process = facts.hung_process
+    return [KillHung(facts.name, process.pid, process.started, shlex.join(thaw))] if process else []
 
 
 def numeric_user(user: str, group: str, *added: str) -> tuple[str, set[str]]:

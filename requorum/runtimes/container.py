@@ -29,6 +29,7 @@ from requorum.runtimes.base import (
     check_no_conflicts,
     check_unit_loaded,
     config_not_read,
+    kill_if_hung,
     numeric_user,
     unforce_steps,
 )
@@ -65,7 +66,8 @@ class Container(UnitRuntime):
         runtime, engine, name = facts.unit.runtime, _engine(facts), _restarted_container(facts)
         stop = StopEtcd(facts.name, unit=runtime.unit, container=runtime.container, engine=engine)
         disable = DisablePodmanRestarts if engine == "podman" else DisableRestarts
-        return [stop, disable(facts.name, name)] if name else [stop]
+        kill = kill_if_hung(facts, engine, "unpause", runtime.container)
+        return [*kill, stop, disable(facts.name, name)] if name else [*kill, stop]
 
     def start_at_boot(self, facts: HostFacts) -> list[Change]:
         """Enable the unit, unless it is generated: Quadlet applies the [Install] section by itself."""

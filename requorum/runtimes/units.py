@@ -20,7 +20,7 @@ from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.problems import Problem
-from requorum.runtimes.base import FENCED, FORCE_LEFT, Runtime, format_steps
+from requorum.runtimes.base import FENCED, FORCE_LEFT, Runtime, format_steps, kill_if_hung
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""
@@ -38,7 +38,8 @@ class UnitRuntime(Runtime):
 
     def stop(self, facts: HostFacts) -> list[Change]:
         runtime = facts.unit.runtime
-        return [StopEtcd(facts.name, unit=runtime.unit, container=runtime.container)]
+        kill = kill_if_hung(facts, "systemctl", "thaw", runtime.unit)
+        return [*kill, StopEtcd(facts.name, unit=runtime.unit, container=runtime.container)]
 
     def start_at_boot(self, facts: HostFacts) -> list[Change]:
         return [EnableEtcd(facts.name, facts.unit.runtime.unit)]
@@ -94,12 +95,7 @@ class UnitRuntime(Runtime):
             steps.append(ManualStep(f"systemctl unmask {short}", "The unit is masked."))
         if unit.file_state == "disabled" and not unit.is_running:
             steps.append(ManualStep(f"systemctl enable {short}", "The unit is disabled and would not start at boot."))
-        if steps:
-            return format_steps([*steps, ManualStep(f"systemctl start {short}")])
-        log = self.log_command(facts)
-        if unit.is_running:
-            return format_steps([ManualStep(log, f"etcd is {unit.state} but has no leader. Its log shows why.")])
-        return f"etcd is {unit.state}. Its log shows why:\n  {log}\nTo start it, run:\n  systemctl start {short}"
+        return format_steps([*steps, ManualStep(f"systemctl start {short}", "" if steps else f"etcd is {unit.state}.")])
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         unit, short = facts.unit, facts.unit.runtime.short

@@ -130,14 +130,6 @@ def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> 
     return done
 
 
-def start_advice(host: str) -> str:
-    """Return the advice for a member that was stopped cleanly, as it appears in `Done.flat`."""
-    return (
-        f"{host}.example.com: etcd is inactive (dead). Its log shows why: journalctl -u etcd "
-        "To start it, run: systemctl start etcd"
-    )
-
-
 def command_after(done: Done, *phrases: str) -> str:
     """Return the command on the line after the last phrase. The phrases must appear in this order, and may be wrapped."""
     prose = ".*?".join(r"\s+".join(map(re.escape, phrase.split())) for phrase in phrases)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from lab import Lab, checksums, wait
-from tests.rehearsal.hazards import empty, healthy_with_writes, put, refused, start, start_advice, stop
+from tests.rehearsal.hazards import empty, healthy_with_writes, put, refused, start, stop
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 
 full = pytest.mark.full
@@ -70,11 +70,7 @@ def test_swapped_data_of_two_hosts_is_reported(lab3: Lab) -> None:
     one, other = _archive_data(lab3, "etcd-1"), _archive_data(lab3, "etcd-2")
     _replace_data(lab3, "etcd-1", other)
     _replace_data(lab3, "etcd-2", one)
-    says = [
-        "etcd-1.example.com: /var/lib/etcd contains the data of etcd-2.example.com's member",
-        "etcd-2.example.com: /var/lib/etcd contains the data of etcd-1.example.com's member",
-        start_advice("etcd-0"),
-    ]
+    says = ["[members-stopped]", "--survivor"]
     done = refused(lab3, "restartable", says)
     assert "ETCD_LISTEN_PEER_URLS" not in done.output
 

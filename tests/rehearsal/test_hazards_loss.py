@@ -168,7 +168,7 @@ def test_partitioned_member_is_not_replaced(lab3: Lab) -> None:
     firewall(lab3, "etcd-0", both_ways=True)
     wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its leader", 30)
     lab3.wait_healthy(LOST)
-    says = ["2 of 3 voting members respond", "[member-stopped] etcd-0.example.com", "it has its data"]
+    says = ["2 of 3 voting members respond", "[peer-port-blocked]", "cannot connect"]
     refused(lab3, "degraded", says)
 
 
@@ -178,7 +178,7 @@ def test_partition_of_all_members_is_restartable(lab3: Lab) -> None:
     for host in lab3.hosts:
         firewall(lab3, host.short, both_ways=True)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "no member has a leader", 30)
-    refused(lab3, "restartable", ["3 members have their data", "has no leader"])
+    refused(lab3, "restartable", ["[peer-port-blocked]", "cannot connect"])
 
 
 @full

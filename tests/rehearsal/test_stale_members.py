@@ -72,23 +72,6 @@ def assert_refuses_to_force(done: Done, *says: str) -> None:
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
 
 
-def advised_start(done: Done, host: str) -> str:
-    """Return the command line that the run advises for starting etcd on a host."""
-    subject = ""
-    for line in done.output.splitlines():
-        if named := re.match(r" *(?:next:? +)?(\S+)\.example\.com: ", line):
-            subject = named[1]
-        elif subject == host and line.endswith("systemctl start etcd"):
-            return line.strip()
-    raise AssertionError(f"no command starts etcd on {host}:\n{done.output}")
-
-
-def start_as_advised(lab: Lab, done: Done) -> None:
-    """Run the advised start command on the survivor, without waiting for etcd. It may restore the WAL first."""
-    command = advised_start(done, SURVIVOR)
-    lab.run(SURVIVOR, command.replace("systemctl start", "systemctl start --no-block"))
-
-
 def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
     """Kill a run with SIGKILL just before or after this change."""
     done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory)
@@ -116,14 +99,9 @@ def test_between_an_interrupted_run_and_the_next(
     killed(lab3, point, inventory, how)
     lab3.boot(*back)
     again = run(lab3, inventory=inventory)
-    if again.exit == 6:
-        if again.summary["verdict"] == "restartable":
-            says = ["[members-stopped]", "Do not force a new cluster.", "systemctl start etcd"]
-            assert_outcome(again, exit=6, outcome="refused", verdict="restartable", says=says)
-            start_as_advised(lab3, again)
-        else:  # enough members are running, and they elected a leader during the survey
-            assert back == LOST or "test_write_marker" in point
-            assert changes(again) == []
+    if again.exit == 6:  # enough members are running, and they elected a leader during the survey
+        assert back == LOST or "test_write_marker" in point
+        assert changes(again) == []
         lab3.wait_healthy([SURVIVOR, *back])
         again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict=str(again.summary["verdict"]))
@@ -183,9 +161,9 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(back), tmp_path / "meet", inventory=inventory)
     seen = f"{back}.example.com is reachable over SSH"
     assert_refuses_to_force(done, "no unreachable host has come back", seen, "The verdict is now: restartable")
-    start_as_advised(lab3, done)
-    lab3.wait_healthy([SURVIVOR, back])
-    assert len(lab3.etcdctl(SURVIVOR, "member list").stdout.splitlines()) == 3, "the old cluster responds"
+    again = run(lab3, inventory=inventory)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="restartable")
+    assert_never_forced(again)
     assert writer.missing(writes, writer.read_all(lab3, back)) == []
 
 
@@ -288,17 +266,16 @@ def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp
 
 
 @pytest.mark.full
-def test_abort_after_the_survivor_was_started_as_advised(lab3: Lab, tmp_path: Path) -> None:
-    """The advised command has already restored the WAL. `--abort` rolls back the rest."""
+def test_survivor_starts_with_its_original_wal_if_one_peer_returns(lab3: Lab, tmp_path: Path) -> None:
+    """The recovery has committed entries that the peer lacks."""
     writes, inventory = with_uncommitted_writes(lab3, tmp_path)
     done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST[:1]), tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: restartable")
     assert is_down(lab3)
-    assert advised_start(done, SURVIVOR).startswith("cp -a ")
-    start_as_advised(lab3, done)
-    lab3.wait_healthy([SURVIVOR, *LOST[:1]])
-    undone = run(lab3, "--abort", inventory=inventory)
-    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
+    again = run(lab3, inventory=inventory)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="restartable")
+    assert_never_forced(again)
+    assert [c for c in changes(again) if c.step.startswith("test_start_members") and ".wal." in c.shown]
     assert [writer.missing(writes, writer.read_all(lab3, host)) for host in (SURVIVOR, *LOST[:1])] == [[], []]
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
 

@@ -12,6 +12,7 @@ from lab.writer import Write
 from tests.rehearsal.hazards import (
     LOST,
     empty,
+    firewall,
     healthy_with_writes,
     put,
     recovers,
@@ -21,7 +22,15 @@ from tests.rehearsal.hazards import (
     stop,
     write_conf,
 )
-from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run, written
+from tests.rehearsal.killed_runs import changes
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    left_behind,
+    run,
+    written,
+)
 from tests.rehearsal.test_layouts import kill_at
 
 GIVE_TO_ROOT = "chown -R root: /var/lib/etcd/member"
@@ -122,3 +131,42 @@ def test_other_runtimes_are_started(labs: Callable[..., Lab], topology: str) -> 
     in_parallel(lambda host: lab.run(host, lab.runtime.stop, timeout=120), lab.hosts)
     lab.run(lab.hosts[2], "rm -r /var/lib/etcd/member")
     restarts(lab, writes, [])
+
+
+@pytest.mark.parametrize("topology", ["external", "container", "static-pod", "compose"])
+@pytest.mark.full
+def test_hung_members_are_restarted(labs: Callable[..., Lab], topology: str) -> None:
+    lab = labs(topology=topology)
+    writes = written(lab)
+    in_parallel(lambda host: lab.run(host, "kill -STOP $(pidof etcd)"), lab.hosts[1:])
+    restarts(lab, writes, ["It will be killed."])
+
+
+@pytest.mark.full
+def test_start_behind_a_firewall_shows_who_reaches_whom(lab3: Lab) -> None:
+    healthy_with_writes(lab3)
+    stop(lab3, ["etcd-0"])
+    firewall(lab3, "etcd-0", both_ways=True)
+    done = run(lab3)
+    assert changes(done) == []
+    assert f"{lab3.host('etcd-0').peer_url} cannot connect" in done.flat
+    assert f"{lab3.host('etcd-1').peer_url} ok" in done.flat
+
+
+@pytest.mark.full
+def test_survivor_is_forced_after_a_start_that_has_not_helped(lab3: Lab) -> None:
+    """A fake launcher exits without a message for as long as the old data is in place."""
+    writes = healthy_with_writes(lab3)
+    stop(lab3, LOST)
+    for host in LOST:
+        lab3.run(
+            host, "install -o etcd /dev/null /var/lib/etcd/member/old; mkdir -p /etc/systemd/system/etcd.service.d"
+        )
+        unit = "[Service]\nExecStartPre=/usr/bin/test ! -e /var/lib/etcd/member/old\n"
+        put(lab3, host, "/etc/systemd/system/etcd.service.d/exit.conf", unit)
+        lab3.run(host, "systemctl daemon-reload")
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=["Rerun to see that plan."])
+    assert_outcome(run(lab3), exit=6, outcome="refused", verdict="restartable", says=["--survivor etcd-0"])
+    done = run(lab3, "--survivor", "etcd-0.example.com", "--accept-loss")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
+    assert_cluster_complete(lab3, writes)

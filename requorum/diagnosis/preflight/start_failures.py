@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone
 from pathlib import PurePosixPath
 
@@ -25,40 +25,10 @@ _ACCEPTS_NEWER = "next-cluster-version-compatible"
 """The setting with which etcd 3.4 runs on the data of 3.5."""
 
 
-def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum: int) -> tuple[str, ...]:
-    """Return which members to start and how: the most up-to-date WAL first, then the easiest to start.
-
-    The order matters. A member never votes for one whose WAL is behind its own, but an emptied host that the survey
-    cannot see votes for any candidate. Running members are mentioned only if they should already form a quorum.
-
-    Args:
-        intact: The hosts that have usable data.
-        owners: For each host, the host to which the data on it belongs, judging by the member's peer URL.
-        quorum: The number of voters that form a quorum.
-    """
-    able = [f for f in intact if not f.ran_committed]  # the others rejoin as new members once there is a quorum
-    intact = able if len(able) >= quorum else intact
-    down = in_start_order(f for f in intact if not f.unit.is_running)
-    running = [f for f in intact if f.unit.is_running]
-    listed = [*down, *(running if len(running) >= quorum or not down else [])]
-    lines = [line for f in listed for line in _host_start_advice(f, owners.get(f.name, ""))]
-    return (*lines, "Then run the same command again. It reports whether the cluster is at full membership.")
-
-
 def in_start_order(hosts: Iterable[HostFacts]) -> list[HostFacts]:
     """Return the hosts with the most up-to-date WAL first and, among equals, the easiest to start."""
     by_ease = sorted(hosts, key=lambda f: (f.unit.fenced, f.unit.masked))
     return sorted(by_ease, key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
-
-
-def _host_start_advice(facts: HostFacts, owner: str) -> list[str]:
-    if owner in ("", facts.name):
-        return [*map(str, down_reasons(facts)), f"{facts.name}: {start_command(facts)}"]
-    return [
-        f"{facts.name}: {facts.conf.data_dir} contains the data of {owner}'s member. Stop etcd on both hosts and back up "
-        f"what {owner} has now. Move the data to {owner}, preserving owner, modes and SELinux labels. "
-        f"Then start etcd on {owner}."
-    ]
 
 
 def stop_command(stray: Process) -> str:

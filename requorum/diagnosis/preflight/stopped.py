@@ -1,17 +1,21 @@
-"""Judge one stopped member: whether it can be started, and what follows if it has exited again."""
+"""Judge members that have data and do not serve: whether a start can help, and what outside etcd prevents it."""
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
 from requorum.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
-from requorum.diagnosis.wording import command, lines, rerun_with, salvage_command
+from requorum.diagnosis.wording import command, lines, rerun_with
 from requorum.etcd.config.editable import checksums
+from requorum.facts.activity import State
+from requorum.facts.crash import has_outside_cause
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
+from requorum.facts.peers import format_table
 from requorum.problems import Problem
 
 START = "start"
@@ -27,10 +31,10 @@ def has_wrong_owner(facts: HostFacts) -> bool:
 
 
 def is_stopped(facts: HostFacts) -> bool:
-    """Return whether etcd has no process, or only one that cannot open its data and is about to exit."""
+    """Return whether etcd has no process, or only one that hangs or that cannot open its data."""
     if facts.api.status is not None:
         return False
-    return not any(process.has_arguments for process in facts.processes) or has_wrong_owner(facts)
+    return not any(one.has_arguments and one != facts.hung_process for one in facts.processes) or has_wrong_owner(facts)
 
 
 def is_to_start(facts: HostFacts) -> bool:
@@ -42,9 +46,47 @@ def check_startable(facts: HostFacts) -> list[Problem]:
     """Return why a start would fail even after the owner and mode of the data are corrected."""
     causes = [problem for problem in down_reasons(facts) if problem.code != PERMISSIONS]
     causes += [*check_not_masked(facts), *check_user_access(facts, creates_wal=False)]
-    work = recorded_start(facts)
-    reason = dict(work.details).get(exit_key(facts)) if work else None
-    return causes or ([exit_problem(facts, reason)] if reason else [])
+    reason = _recorded_failure(facts)
+    return causes or ([exit_problem(facts, reason)] if has_outside_cause(reason) else [])
+
+
+def has_failed_start(facts: HostFacts, hosts: Sequence[HostFacts]) -> bool:
+    """Return whether a start has not helped and nothing outside etcd explains that, so that the next action is due."""
+    return bool(_recorded_failure(facts)) and not check_startable(facts) and not check_running([facts], hosts)
+
+
+def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> list[Problem]:
+    """Return what the probes have found to keep `members` from serving. `hosts` includes their peers."""
+    problems, names = [], {facts.name for facts in members}
+    for name, seen in ((facts.name, facts.activity) for facts in members if facts.activity):
+        if seen.state is State.BUSY:
+            summary = "etcd does not serve yet. It is loading its data, defragmenting or receiving a snapshot."
+            problems.append(Problem("member-busy", name, summary, "Let it finish, then rerun."))
+        elif seen.state is State.STUCK_IN_IO:
+            summary = (
+                f"etcd is stuck in I/O on {' or '.join(seen.disks) or 'its data disk'}. A restart cannot end that."
+            )
+            problems.append(Problem("disk-not-responding", name, summary, "Make that disk respond, then rerun."))
+    answers = {f.name: f.api.is_healthy or bool(f.activity and f.activity.state is State.WAITING) for f in hosts}
+    links = [link for facts in hosts for link in facts.links if link.target in answers]
+    working = {(x.source, x.target) for x in links if not x.is_blocked(expects_answer=answers[x.target])}
+    if any(names & {x.source, x.target} and (x.source, x.target) not in working for x in links):
+        summary = lines("Some members cannot reach each other's peer URLs:", format_table(links))
+        remedy = "Correct the firewall, route, name or certificate behind each failure, then rerun. The data is intact."
+        problems.append(Problem("peer-port-blocked", "", summary, remedy))
+    return problems
+
+
+def describe_failure(facts: HostFacts) -> str:
+    """Return what is known about a member that does not serve, with the last distinct errors of its service log."""
+    if is_stopped(facts):
+        return lines(f"etcd is {'hung' if facts.hung_process else facts.unit.state}.", _recorded_failure(facts))
+    errors = facts.activity.errors if facts.activity else ()
+    return lines("etcd is running but does not serve." + " Its last errors are:" * bool(errors), *map(command, errors))
+
+
+def _recorded_failure(facts: HostFacts) -> str:
+    return dict(work.details).get(exit_key(facts), "") if (work := recorded_start(facts)) else ""
 
 
 def recorded_start(facts: HostFacts) -> RepairWork | None:
@@ -53,24 +95,21 @@ def recorded_start(facts: HostFacts) -> RepairWork | None:
 
 
 def exit_key(facts: HostFacts) -> str:
-    """Return the key under which a marker records that etcd has exited. Other settings or another binary change it."""
+    """Return the key under which a marker records that a start has failed. Other settings or another binary change it."""
     inputs = (sorted(checksums(facts.conf).values()), facts.image or facts.machine.etcd_version)
     return f"exited {facts.name} {hashlib.sha256(repr(inputs).encode()).hexdigest()[:12]}"
 
 
 def exit_problem(facts: HostFacts, reason: str, *, is_data_at_fault: bool = False) -> Problem:
-    """Return the problem that a member has exited after Requorum started it. `reason` comes from its service log."""
-    summary = lines("Requorum has started etcd once, and it exited. Another start would fail in the same way.", reason)
-    if is_data_at_fault:
-        remedy = "Its data is the cause, so the member has to be replaced or salvaged. Rerun to see that plan."
-        return Problem("member-exits", facts.name, summary, remedy)
-    remedy = lines(
-        "Find the cause in the service log:",
-        command(facts.advisor.log_command(facts)),
-        "If it is in etcd's settings or version, correct that and rerun.",
-        f"If it is elsewhere on the host, correct it, end this repair with {invocation.name('abort')}, and rerun.",
-        f"If it is in the member's data, {rerun_with(Decisions(replace=(facts.name,)))}.",
-        "If no other member has intact data, salvage it instead:",
-        salvage_command(),
+    """Return the problem that a member does not serve after Requorum started it. `reason` comes from its service log."""
+    summary = lines(
+        "Requorum has started etcd once, without success. Another start would fail in the same way.", reason
     )
+    remedy = "The member has to be replaced, or the cluster rebuilt. Rerun to see that plan."
+    if has_outside_cause(reason) and not is_data_at_fault:
+        remedy = lines(
+            "If that error is in etcd's settings or version, correct it and rerun.",
+            f"If it is elsewhere on the host, correct it, end this repair with {invocation.name('abort')}, and rerun.",
+            f"To replace the member instead, {rerun_with(Decisions(replace=(facts.name,)))}.",
+        )
     return Problem("member-exits", facts.name, summary, remedy)

@@ -300,7 +300,9 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         return _roles_alone(outage.hosts, Verdict.UNFINISHED, intact[0].name, SINCE_FORCED, proof)
     # A forced process votes only for the members that have joined it.
     voting = [
-        f for f in intact if f.processes and (not f.forced or (f.data and len(f.data.members) > 1 and f.forced_by))
+        f
+        for f in intact
+        if f.processes and not f.hung_process and (not f.forced or (f.data and len(f.data.members) > 1 and f.forced_by))
     ]
     settling = len(voting) >= outage.quorum
     if (plan := restart.plan_restart(outage)) is not None:
@@ -308,7 +310,11 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         problems = [*addresses.cannot_listen(addresses.without_moved(outage)), *plan.problems]
         # Once the operator has removed an obstacle, etcd may start by itself.
         return found.refused([*rules.emptied_voter_not_stopped(outage), *problems]) if problems else found
-    problems = all_objections(rules.BEFORE_RESTART, addresses.without_moved(outage))
+    if not (problems := [*addresses.cannot_listen(addresses.without_moved(outage)), *restart.check_forceable(outage)]):
+        found = _diagnose_force(outage)
+        return replace(found, loss=addresses.describe_loss(found.loss, outage), settling=settling)
+    if not all(problem.decisions for problem in problems):
+        problems = [*rules.emptied_voter_not_stopped(outage), *rules.damaged_data(outage), *problems]
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
@@ -328,11 +334,13 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         return _unproven((*proof, f"Refusing to force a new cluster. {reason}"), problems)
     if outage.half_forced and len(outage.voters) == 1:  # the forced start had already removed the others
         proof += (f"The forced start of {outage.newest.name} elected no leader, so it has to be repeated.",)
-    elif intact >= outage.quorum:
+    elif addresses.prevents_restart(outage):
         proof += (addresses.describe_need_to_force(outage),)
+    elif intact >= outage.quorum:
+        proof += ("Starting members does not lead to a quorum with the selected survivor, so it has to be forced.",)
     else:
         proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
-    choice = choose_survivor(hosts.inventory, hosts.candidates, outage.intact | outage.half_forced)
+    choice = choose_survivor(hosts.inventory, hosts.candidates, restart.forceable_hosts(outage))
     proof += choice.evidence
     if choice.survivor is None:
         return _unproven(proof, choice.problems)

@@ -12,7 +12,7 @@ from enum import Enum, auto
 
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.diagnosis.preflight.stopped import is_to_start
+from requorum.diagnosis.preflight.stopped import check_running, is_to_start
 from requorum.diagnosis.restore.records import find_restored_cluster
 from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
 from requorum.diagnosis.verdict.lineage import (
@@ -299,7 +299,8 @@ def classify_quorum(hosts: Hosts) -> Quorum:
         if not member.client_urls and not facts.is_discarded:
             return MemberState.JOINING
         if can_follow(facts, member, listed, written=is_written):
-            is_unfinished = (has_marker or facts.unit.fenced) and not (is_repair and is_to_start(facts))
+            has_fault = is_repair and (is_to_start(facts) or check_running([facts], hosts.current))
+            is_unfinished = (has_marker or facts.unit.fenced) and not (has_fault or facts.hung_process)
             in_recovery = is_unfinished or member.is_learner or facts.move is not None
             return MemberState.JOINING if in_recovery else MemberState.INTACT
         if has_damaged_data(facts, inventory) and not member.is_learner:

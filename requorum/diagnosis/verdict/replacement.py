@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from requorum.diagnosis.preflight.stopped import has_failed_start
 from requorum.diagnosis.verdict.lineage import first_difference, own_id
 from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.wording import as_sentence
@@ -21,6 +22,7 @@ REPAIR_NAME = "replace"
 
 REQUESTED = "It was named with `--replace`."
 CRASHES = "etcd crashes on its data."
+START_FAILED = "Starting it has not helped, and no cause outside etcd was found."
 UNREADABLE = "Its data is damaged."
 
 
@@ -88,6 +90,8 @@ def _reason(facts: HostFacts, inventory: Inventory, current: Sequence[HostFacts]
     # If peers contradict the newest data, it is they who may be wrong.
     if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):
         return CRASHES
+    if healthy and has_failed_start(facts, current):
+        return START_FAILED
     return REQUESTED if host.replace else facts.rejection
 
 

@@ -1,4 +1,4 @@
-"""Decide which stopped members a run starts with the data that they have.
+"""Decide which stopped members a run starts with the data that they have, and what follows if that cannot help.
 
 Invariant: without quorum, members are started only if those that keep their data are a majority. One of them then has
 every committed write. The reached voters without data are fenced first, and the member with the newest WAL starts first.
@@ -12,8 +12,16 @@ from dataclasses import dataclass
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.addresses import without_moved
-from requorum.diagnosis.preflight.start_failures import check_certificates, in_start_order
-from requorum.diagnosis.preflight.stopped import check_startable, is_to_start, recorded_start
+from requorum.diagnosis.preflight.start_failures import check_certificates, down_reasons, in_start_order
+from requorum.diagnosis.preflight.stopped import (
+    check_running,
+    check_startable,
+    describe_failure,
+    has_failed_start,
+    is_stopped,
+    is_to_start,
+    recorded_start,
+)
 from requorum.diagnosis.verdict.lineage import can_follow
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
 from requorum.diagnosis.verdict.unreachable import (
@@ -22,11 +30,14 @@ from requorum.diagnosis.verdict.unreachable import (
     shows_signs_of_life,
     unreachable_member_problem,
 )
-from requorum.diagnosis.wording import lines, rerun_with
+from requorum.diagnosis.wording import lines, rerun_with, salvage_command
 from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
+_NOT_IN_THIS_RUN = (
+    "`requorum recover` starts stopped members. A copy of the runbook needs test_stopped_members.py for that."
+)
 NO_LOSS = "None. The members that keep their data are a majority, so they have every committed write."
 
 
@@ -46,15 +57,11 @@ class Restart:
 
 
 def plan_restart(outage: Outage) -> Restart | None:
-    """Return how to restart the cluster; None if starting members would not help, or is left to the operator."""
+    """Return how to restart the cluster; None if this run has no start left that could help. See `check_forceable`."""
     hosts, inventory = outage.hosts, outage.hosts.inventory
-    if hosts.rejoined or outage.half_forced or any(map(_is_in_new_cluster, hosts.reached)):
+    if hosts.rejoined or _is_force_confirmed(outage):
         return None
-    listed = MemberList(0, tuple(outage.newest.members))
-    intact = [(voter.member, voter.facts) for voter in outage.having(MemberState.INTACT) if voter.facts]
-    if any(expected_host(member, inventory) not in ("", facts.name) for member, facts in intact):
-        return None  # A host has another host's data.
-    kept = {member.id: facts for member, facts in intact if can_follow(facts, member, listed, written=True)}
+    listed, kept = MemberList(0, tuple(outage.newest.members)), _find_startable(outage)
     keeping = {facts.name for facts in kept.values()}
     members = keeping & without_moved(outage).intact
     in_order = in_start_order(facts for facts in hosts.current if facts.name in members)
@@ -76,6 +83,51 @@ def plan_restart(outage: Outage) -> Restart | None:
     loss = lines(*(f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items())) or NO_LOSS
     to_start = tuple(facts.name for facts in stopped)
     return Restart(survivor.name, members, to_start, others, joiners, removals, problems, tuple(ahead), loss)
+
+
+def check_forceable(outage: Outage) -> list[Problem]:
+    """Return why no new cluster is forced from a majority that has its data, and that `plan_restart` does not start.
+
+    That takes `--survivor`, and is never a way around a cause outside etcd.
+    """
+    hosts, named, startable = outage.hosts, outage.hosts.inventory.etcd.survivor, _find_startable(outage).values()
+    intact = [facts for facts in hosts.current if facts.name in outage.intact]
+    causes = check_running(intact, hosts.current)
+    if _is_force_confirmed(outage):
+        return causes
+    have = "1 member has its data" if len(intact) == 1 else f"{len(intact)} members have their data"
+    summary = lines(f"{have}, which is enough for a quorum.", *(f"{f.name}: {describe_failure(f)}" for f in intact))
+    if hosts.rejoined or (
+        len(startable) >= outage.quorum and any(is_stopped(f) and not f.may_start for f in startable)
+    ):
+        causes += [problem for facts in startable for problem in check_startable(facts)]
+        return [*causes, Problem("members-stopped", "", summary, f"Do not force a new cluster. {_NOT_IN_THIS_RUN}")]
+    causes += [problem for facts in startable if not is_stopped(facts) for problem in down_reasons(facts)]
+    if causes or named:
+        return causes
+    best = next((c.name for c in hosts.candidates if c.name in forceable_hosts(outage) and not c.refusal), "")
+    force = Decisions(survivor=best)
+    action = f"To force a new cluster, {rerun_with(force)}." if best else f"Salvage the data:\n{salvage_command()}"
+    return [Problem("members-stopped", "", summary, f"No cause outside etcd was found. {action}", force)]
+
+
+def forceable_hosts(outage: Outage) -> frozenset[str]:
+    """Return the hosts that may be the survivor. One on which etcd has exited again counts only if it is named."""
+    current, named = outage.hosts.current, outage.hosts.inventory.etcd.survivor
+    exiting = {f.name for f in current if f.name != named and is_stopped(f) and has_failed_start(f, current)}
+    return (outage.intact | outage.half_forced) - exiting
+
+
+def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
+    """Return why the run does not bring back a member that has its data, next to a quorum."""
+    if is_to_start(facts):
+        return check_startable(facts)
+    summary = f"Its member does not respond, but it has its data. {describe_failure(facts)}"
+    if is_stopped(facts):
+        return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
+    causes, replace = [*down_reasons(facts), *check_running([facts], hosts.current)], Decisions(replace=(facts.name,))
+    remedy = f"No cause outside etcd was found. To replace the member, {rerun_with(replace)}."
+    return causes or [Problem("member-stopped", facts.name, summary, remedy, replace)]
 
 
 def stopped_members(quorum: Quorum) -> tuple[str, ...]:
@@ -123,7 +175,24 @@ def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:
     return all(one.host and not shows_signs_of_life(one.host, one.member, survey) for one in unknown)
 
 
-def _is_in_new_cluster(facts: HostFacts) -> bool:
-    """Return whether a forced start or a restore is unfinished. Its steps assume that the old members stay stopped."""
-    marker = facts.marker
-    return facts.unit.forced or bool(facts.machine.saved_segment) or bool(marker and (marker.forces or marker.restore))
+def _find_startable(outage: Outage) -> dict[int, HostFacts]:
+    """Return the hosts on which their own voter runs or is worth starting, by member ID."""
+    hosts, listed = outage.hosts, MemberList(0, tuple(outage.newest.members))
+    return {
+        voter.member.id: facts
+        for voter in outage.having(MemberState.INTACT)
+        if (facts := voter.facts)
+        and expected_host(voter.member, hosts.inventory) in ("", facts.name)
+        and can_follow(facts, voter.member, listed, written=True)
+        and not (is_stopped(facts) and has_failed_start(facts, hosts.current))
+    }
+
+
+def _is_force_confirmed(outage: Outage) -> bool:
+    """Return whether a recovery has begun to force the named survivor, in the knowledge that these voters have data."""
+    named = outage.hosts.inventory.etcd.survivor
+    markers = [(voter.member.id, voter.facts.marker) for voter in outage.having(MemberState.INTACT) if voter.facts]
+    return bool(named) and all(
+        m and m.forces and m.survivor == named and own in m.member_ids and m.found and m.found.written
+        for own, m in markers
+    )

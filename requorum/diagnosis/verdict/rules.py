@@ -13,28 +13,23 @@ from typing import TypeVar
 
 from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.addresses import cannot_listen
 from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.preflight.capacity import nospace_remedy
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.preflight.start_failures import (
     describe_unusable_data,
-    down_reasons,
     hosts_with_alarm,
-    start_advice,
-    start_command,
 )
-from requorum.diagnosis.preflight.stopped import check_startable, is_stopped, is_to_start
+from requorum.diagnosis.preflight.stopped import is_stopped, is_to_start
 from requorum.diagnosis.restore.records import find_superseded
 from requorum.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
-from requorum.diagnosis.verdict.restart import can_leave_unreachable
+from requorum.diagnosis.verdict.restart import can_leave_unreachable, check_failed_member
 from requorum.diagnosis.verdict.unreachable import (
     addresses_of_host,
     connection_problems,
-    expected_host,
     find_unread_data,
     is_declared_lost,
     is_listening,
@@ -206,14 +201,8 @@ def member_needs_operator(quorum: Quorum) -> list[Problem]:
                 problems.append(unreachable_member_problem(one.member, one.host, quorum.hosts.survey))
         elif one.state is MemberState.DAMAGED:
             problems.append(_damaged_data_problem(one.facts))
-        elif is_to_start(one.facts):
-            problems += check_startable(one.facts)
         else:
-            summary = "Its member does not respond, but it has its data and need not be replaced."
-            problems += [
-                *down_reasons(one.facts),
-                Problem("member-stopped", one.host, summary, start_command(one.facts)),
-            ]
+            problems += check_failed_member(one.facts, quorum.hosts)
     return problems
 
 
@@ -412,30 +401,6 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     ]
 
 
-def members_can_be_started(outage: Outage) -> list[Problem]:
-    """Tell the operator which members to start. It applies only if enough of them have their data for a quorum."""
-    inventory, count = outage.hosts.inventory, len(outage.intact)
-    intact = [
-        facts
-        for host in inventory.etcd.hosts
-        if host.name in outage.intact and isinstance(facts := outage.survey[host.name], HostFacts)
-    ]
-    members = {member.id: member for member in outage.newest.members}
-    owners = {f.name: expected_host(members[f.data.node_id], inventory) for f in intact if f.data and f.data.node_id}
-    have = "1 member has its data" if count == 1 else f"{count} members have their data"
-    return [
-        Problem(
-            "members-stopped",
-            "",
-            f"{have}, which is enough for a quorum. Do not force a new cluster.",
-            lines(
-                "Follow all of these steps in order. The member with the newest WAL comes first.",
-                *start_advice(intact, owners, outage.quorum),
-            ),
-        )
-    ]
-
-
 def _count_renewed_voters(quorum: Quorum) -> int:
     """Count the running voters that stay, and cannot be queried until their certificates are replaced.
 
@@ -539,14 +504,6 @@ WITHOUT_QUORUM: Sequence[Rule[Hosts]] = (
     no_usable_data,
 )
 """Applied if no member is healthy, before the voters are classified. The first objection makes the verdict UNPROVEN."""
-
-BEFORE_RESTART: Sequence[Rule[Outage]] = (
-    emptied_voter_not_stopped,
-    damaged_data,
-    cannot_listen,
-    members_can_be_started,
-)
-"""All are applied if enough voters have their data, but the run cannot start them. The remedies are in order."""
 
 BEFORE_FORCE: Sequence[Rule[Outage]] = (
     damaged_data,

@@ -23,6 +23,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.survey.discovery import Hints, discover
 from requorum.engine.survey.foreign import ForeignEtcdError
 from requorum.engine.survey.histories import find_unrelated, have_common_record, read_histories
+from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
@@ -47,6 +48,7 @@ from requorum.facts import (
     process,
     v2_api,
 )
+from requorum.facts.activity import Activity
 from requorum.facts.addresses import answering_command, parse_resolved, resolve_command
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.clients import ClientState
@@ -184,6 +186,7 @@ class Surveyor:
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
             reached |= each(nearby, "data", lambda name: self._with_nearby_data(reached[name], with_data))
+        reached |= self._with_links(reached)
         if any(reached[name].processes for name in unhealthy):
             # A running member may have received entries since. Ask the quorum again, so that it does not seem to be behind.
             others = [name for name in reached if name not in unhealthy]
@@ -220,6 +223,12 @@ class Surveyor:
         if _is_unhealthy_member(facts):
             return self._with_data(facts)
         return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
+
+    def _activity(self, facts: HostFacts) -> Activity | None:
+        return observe(self.remotes[facts.name], facts)
+
+    def _with_links(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return probe_members(self.remotes, reached.values()) if should_have_leader(reached.values()) else {}
 
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return read_histories(self.remotes, reached, self.data)
@@ -357,9 +366,11 @@ class Surveyor:
         return fresh if fresh.api.is_healthy else facts
 
     def _with_data(self, facts: HostFacts) -> HostFacts:
-        with ThreadPoolExecutor(max_workers=2) as pool:  # in parallel, because a container's log is slow to read
+        with ThreadPoolExecutor(max_workers=3) as pool:  # in parallel, because a container's log is slow to read
             lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
+            observed = pool.submit(self._activity, facts)
             data = self.data(facts)
+        facts = replace(facts, activity=observed.result())
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
             data = replace(data, crash=data.crash or crashed.result())
         if (at := lost.result()) is not None:

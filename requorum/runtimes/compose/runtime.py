@@ -23,7 +23,15 @@ from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
-from requorum.runtimes.base import FENCED, FORCE_LEFT, Runtime, check_no_conflicts, format_steps, numeric_user
+from requorum.runtimes.base import (
+    FENCED,
+    FORCE_LEFT,
+    Runtime,
+    check_no_conflicts,
+    format_steps,
+    kill_if_hung,
+    numeric_user,
+)
 from requorum.runtimes.compose.changes import FenceService, RemoveForce, StartService, StopService, UnfenceService
 from requorum.runtimes.compose.force import force_changes
 
@@ -48,7 +56,8 @@ class Compose(Runtime):
     has_own_unit = False
 
     def stop(self, facts: HostFacts) -> list[Change]:
-        return [StopService(facts.name, container=facts.unit.runtime.container)]
+        container = facts.unit.runtime.container
+        return [*kill_if_hung(facts, "docker", "unpause", container), StopService(facts.name, container=container)]
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         return [StartService(facts.name, _source(facts).project, StartService.patience + loading)]
@@ -146,16 +155,12 @@ class Compose(Runtime):
         return state.restart == "no" and not state.launchers
 
     def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
-        unit, steps, log = facts.unit, list(first), self.log_command(facts)
+        unit, steps = facts.unit, list(first)
         if unit.fenced or unit.forced:
             steps.append(ManualStep(f"rm -f {FENCE} {FORCE}", FENCED if unit.fenced else FORCE_LEFT))
         if not unit.runtime.compose.is_engine_up:
             steps.append(ManualStep("systemctl start docker", "Docker is not running."))
-        if steps:
-            return format_steps([*steps, ManualStep(_command(facts, _UP))])
-        if unit.is_running:
-            return format_steps([ManualStep(log, f"etcd is {unit.state} but has no leader. Its log shows why.")])
-        return f"etcd is {unit.state}. Its log shows why:\n  {log}\nTo start it, run:\n  {_command(facts, _UP)}"
+        return format_steps([*steps, ManualStep(_command(facts, _UP))])
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         state, name = facts.unit.runtime.compose, shlex.quote(facts.unit.runtime.container)

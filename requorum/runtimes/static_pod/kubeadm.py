@@ -21,7 +21,7 @@ from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import KUBEADM_LOG_COMMAND
 from requorum.problems import Problem
-from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps
+from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps, kill_if_hung
 from requorum.runtimes.static_pod.kubelet import KeepPodAlive, ReturnManifest, RunPod, StopPod, set_force
 from requorum.runtimes.static_pod.problems import check_single_manifest
 from requorum.runtimes.static_pod.runtime import StaticPod
@@ -48,7 +48,7 @@ class KubeadmPod(StaticPod):
     removes_probe = False
 
     def stop(self, facts: HostFacts) -> list[Change]:
-        return [_stop(facts, KUBEADM.parked)]
+        return [*kill_if_hung(facts), _stop(facts, KUBEADM.parked)]
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         return [RunPod(facts.name, facts.unit.runtime.unit, patience=RunPod.patience + loading)]
@@ -126,14 +126,8 @@ class KubeadmPod(StaticPod):
             steps.append(ManualStep(restart, f"{runtime.unit} is {runtime.node}, and only it runs static pods."))
         elif steps:
             steps.append(ManualStep(restart, "A kubelet without an API server may ignore that until it is restarted."))
-        elif facts.processes:
-            steps.append(ManualStep(KUBEADM_LOG_COMMAND, f"etcd is {unit.state}. Its log shows why it is not serving."))
         else:
-            reason = (
-                "etcd is not running, and its log shows why. Once that is fixed, "
-                f"`{restart}` ends the kubelet's back-off of up to 5 minutes."
-            )
-            steps.append(ManualStep(KUBEADM_LOG_COMMAND, reason))
+            steps.append(ManualStep(restart, "A restart ends the kubelet's back-off of up to 5 minutes."))
         steps += [ManualStep(command, "The API server's manifest was moved out.") for command in moved]
         return format_steps(steps)
 

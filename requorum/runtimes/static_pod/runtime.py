@@ -29,6 +29,7 @@ from requorum.runtimes.base import (
     check_unit_loaded,
     config_not_read,
     format_steps,
+    kill_if_hung,
     numeric_user,
     unforce_steps,
 )
@@ -54,7 +55,7 @@ class StaticPod(Runtime):
     removes_probe = True
 
     def stop(self, facts: HostFacts) -> list[Change]:
-        return [ParkManifest(facts.name, facts.unit.runtime.unit)]
+        return [*kill_if_hung(facts), ParkManifest(facts.name, facts.unit.runtime.unit)]
 
     def fence(self, facts: HostFacts) -> list[Change]:
         return self.stop(facts)
@@ -139,8 +140,8 @@ class StaticPod(Runtime):
             reason = f"{runtime.unit} is {runtime.node}, and only this service runs static pods."
             steps.append(ManualStep(f"systemctl start {runtime.short}", reason))
         if not steps:
-            state = f"etcd is {unit.state}.{_describe_probe(facts)} etcd's log shows why it is not serving."
-            return format_steps([ManualStep(self.log_command(facts), state)])
+            state = f"etcd is {unit.state}.{_describe_probe(facts)}"
+            return format_steps([ManualStep(f"systemctl restart {runtime.short}", state)])
         moved = [command for client in facts.clients.values() for command in client.restore_commands]
         steps += [ManualStep(command, "The master's own manifests were also moved out.") for command in moved]
         return format_steps(steps)

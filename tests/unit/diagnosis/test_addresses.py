@@ -51,6 +51,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.messages import with_starts
 from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 from tests.unit.etcd import units
 from tests.unit.made_certificates import CONF, certificate, files
@@ -145,11 +146,10 @@ def test_stopped_cluster_stays_restartable() -> None:
     assert (found.verdict, codes(found)) == (Verdict.RESTARTABLE, ["members-stopped"])
 
 
-def test_one_moved_member_is_not_to_be_started_by_hand() -> None:
-    found = verdict(stayed(0), stayed(1), moved(2))
-    assert (found.verdict, codes(found)) == (Verdict.RESTARTABLE, ["members-stopped"])
-    assert name(1) in found.advice[0]
-    assert name(2) not in found.advice[0]
+def test_one_moved_member_is_not_started() -> None:
+    hosts = stayed(0), stayed(1), moved(2)
+    found = diagnose(inventory(*hosts), with_starts(survey(*hosts)))
+    assert (found.verdict, found.to_start) == (Verdict.RESTARTABLE, names(0, 1))
 
 
 def test_unreachable_voter_must_be_declared_lost() -> None:

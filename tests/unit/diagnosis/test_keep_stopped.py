@@ -25,6 +25,7 @@ from tests.unit.builders import (
     leaderless,
     members,
     name,
+    names,
     process,
     recovery_marker,
     stopped,
@@ -33,7 +34,7 @@ from tests.unit.builders import (
     unreachable,
     with_advisor,
 )
-from tests.unit.diagnosis.messages import advice, codes, commands, starts
+from tests.unit.diagnosis.messages import advice, codes, commands, with_starts
 
 DISABLE = "systemctl disable --now etcd"
 FIVE_LISTED = members(*FIVE)
@@ -49,12 +50,13 @@ def bootstrapped(n: int, state: str = STARTING) -> HostFacts:
 )
 def test_emptied_voter_is_stopped_first_and_the_newest_wal_starts_first(host: HostFacts) -> None:
     """Otherwise it forms a quorum with member 0 and overwrites entries 91 to 100, which were acknowledged."""
-    found = diagnose(inventory(), survey(stopped(0, data(0, last=(2, 90))), stopped(1), host))
+    read = survey(stopped(0, data(0, last=(2, 90))), stopped(1), host)
+    found, planned = diagnose(inventory(), read), diagnose(inventory(), with_starts(read))
     assert (found.verdict, found.may_continue) == (Verdict.RESTARTABLE, False)
     assert codes(found) == [("emptied-voter-not-stopped", name(2)), ("members-stopped", "")]
     assert commands(found)[0] == (name(2), DISABLE)
     assert found.advice[0].startswith(f"{name(2)}: Before you start any other member")
-    assert starts(found) == [(name(n), "systemctl start etcd") for n in (1, 0)]
+    assert (planned.acts, planned.others, planned.to_start) == (True, names(2), names(1, 0))
 
 
 def test_voter_that_already_stays_stopped_is_not_listed() -> None:
@@ -62,15 +64,15 @@ def test_voter_that_already_stays_stopped_is_not_listed() -> None:
     for host in (emptied(2, fenced=True), disabled):
         found = diagnose(inventory(), survey(stopped(0), stopped(1), host))
         assert codes(found) == [("members-stopped", "")]
-        assert starts(found) == [(name(n), "systemctl start etcd") for n in (0, 1)]
 
 
 def test_two_emptied_voters_of_five_are_stopped_first() -> None:
     with_data = [stopped(n, data(n, FIVE_LISTED, last=(2, end))) for n, end in ((0, 90), (1, 100), (2, 95))]
-    found = diagnose(inventory(5), survey(*with_data, bootstrapped(3), emptied(4)))
+    read = survey(*with_data, bootstrapped(3), emptied(4))
+    found, planned = diagnose(inventory(5), read), diagnose(inventory(5), with_starts(read))
     assert found.verdict is Verdict.RESTARTABLE
     assert commands(found)[:2] == [(name(3), DISABLE), (name(4), DISABLE)]
-    assert [host for host, _ in starts(found)] == [name(1), name(2), name(0)]
+    assert planned.to_start == names(1, 2, 0)
 
 
 @pytest.mark.parametrize("other", [unreachable(1), replace(stopped(1), data=data(1, error="a checksum"))])

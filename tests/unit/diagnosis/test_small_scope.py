@@ -13,7 +13,7 @@ import pytest
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
 from tests.unit.builders import name, unreachable
-from tests.unit.diagnosis.messages import commands, starts
+from tests.unit.diagnosis.messages import commands
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks
 from tests.unit.worlds import DOWN, LOST, RUNNING, STOPPED_AND_LOST, UNREACHABLE, Quorums, World, survey, world, worlds
 
@@ -161,22 +161,6 @@ def lost_lineage_is_reported(case: Case) -> Iterator[str]:
                 yield f"what recovery {recovery} has taken is lost, and the reported loss is: {case.found.loss}"
 
 
-def hosts_advised(case: Case, *fragments: str) -> set[int]:
-    return {number_of(host) for host, command in commands(case.found) if any(part in command for part in fragments)}
-
-
-def start_advice_restores_the_real_cluster(case: Case) -> Iterator[str]:
-    """Following the advice in any order gives either no quorum or one with every acknowledged write."""
-    started = hosts_advised(case, "systemctl start etcd", "journalctl")
-    down = hosts_advised(case, "systemctl disable --now etcd")
-    if not starts(case.found):
-        return
-    runs = {n for n in case.world.reached if case.world.seen[n] == RUNNING} - down
-    for many in range(len(started - runs) + 1):
-        for more in combinations(sorted(started - runs), many):
-            yield from _served(case, runs | set(more))
-
-
 def every_start_keeps_the_real_cluster(case: Case) -> Iterator[str]:
     """This holds whichever of the started members exit again."""
     runs = {n for n in case.world.reached if case.world.seen[n] == RUNNING and name(n) not in case.found.others}
@@ -224,7 +208,7 @@ def never_healthy_while_work_is_pending(case: Case) -> Iterator[str]:
 
 
 def stale_members_are_not_started(case: Case) -> Iterator[str]:
-    started = hosts_advised(case, "systemctl start")
+    started = set(map(number_of, case.found.to_start))
     for n in case.world.reached:
         host = case.world.state.hosts[n]
         if host.has_data and host.lineage not in case.current and case.is_traceable and n in started:
@@ -290,7 +274,6 @@ INVARIANTS = (
     no_forced_start_while_a_host_is_unreachable,
     lost_lineage_is_reported,
     real_loss_is_never_reported_as_none,
-    start_advice_restores_the_real_cluster,
     never_healthy_while_work_is_pending,
     stale_members_are_not_started,
     members_removed_by_the_survivor_are_stale,

@@ -296,7 +296,7 @@ def test_quotes_matter_only_to_docker() -> None:
         (pod_unit(), "its liveness probe kills it about every minute"),
         (
             container_unit(STOPPED),
-            "  journalctl -u etcd_container\nTo start it, run:\n  systemctl start etcd_container",
+            "Run:\n  systemctl start etcd_container",
         ),
         (container_unit(STOPPED, fenced=True), f"rm -f /etc/systemd/system/{UNIT}.d/requorum-fence.conf"),
         (container_unit(STOPPED, forced=True), f"{env_file.UNFORCE} && systemctl start etcd_container"),
@@ -313,7 +313,6 @@ def test_pod_in_back_off_is_judged_by_its_data() -> None:
     hosts = [facts(n, unit=waiting, data=data(n), processes=()) for n in (0, 1)]
     verdict = diagnose(inventory(), survey(*hosts, replace(emptied(2), unit=waiting)))
     assert verdict.verdict is Verdict.RESTARTABLE
-    assert "its liveness probe kills it" in "\n".join(verdict.advice)
     lost = diagnose(inventory(), survey(hosts[0], *(replace(emptied(n), unit=waiting) for n in (1, 2))))
     assert (lost.verdict, lost.survivor) == (Verdict.LOST, ONE)
 

@@ -25,6 +25,7 @@ from tests.unit.builders import (
     member,
     members,
     name,
+    names,
     node,
     peer,
     recovery_marker,
@@ -32,7 +33,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, proof, text
+from tests.unit.diagnosis.messages import codes, proof, text, with_starts
 
 OLD = tuple(node(n) for n in (1, 2))
 
@@ -228,9 +229,9 @@ def test_marker_of_a_recovery_that_forces_no_member_does_not_settle_a_split() ->
 
 
 def test_old_members_without_later_writes_are_not_a_second_history() -> None:
-    found = diagnose(inventory(), survey(stopped(0, forced(0, 1, 2)), stopped(1), stopped(2)))
+    found = diagnose(inventory(), with_starts(survey(stopped(0, forced(0, 1, 2)), stopped(1), stopped(2))))
     assert found.verdict is Verdict.RESTARTABLE
-    assert [name(n) in advice(found) for n in THREE] == [True, False, False]
+    assert found.to_start == names(0)
 
 
 @pytest.mark.parametrize("how", ["marked", "force marker"])

@@ -33,7 +33,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import codes, proof, starts, text
+from tests.unit.diagnosis.messages import codes, proof, text, with_starts
 
 MARKER = replace(recovery_marker(), members=tuple(f"{node(n):x} {peer(n)}" for n in THREE))
 LOST = f"writes since the forced start of {name(0)} by recovery 20261105-0300"
@@ -230,10 +230,10 @@ def test_recovery_with_quorum_has_forced_no_member() -> None:
 def test_last_voter_of_a_recovery_with_quorum_was_not_forced() -> None:
     """The run was interrupted when its removals had left one voter, which has stopped since."""
     alone = data(0, members(0), removed=(node(1), node(2)))
-    stays = diagnose(inventory(), survey(stopped(0, alone, marker=WITH_A_QUORUM), emptied(1), emptied(2)))
-    assert (stays.verdict, stays.acts) == (Verdict.RESTARTABLE, False)
+    stays = diagnose(inventory(), with_starts(survey(stopped(0, alone, marker=WITH_A_QUORUM), emptied(1), emptied(2))))
+    assert (stays.verdict, stays.acts) == (Verdict.RESTARTABLE, True)
     assert "was forced" not in "\n".join((stays.loss, *stays.proof))
-    assert starts(stays) == [(name(0), "systemctl start etcd")]
+    assert stays.to_start == names(0)
 
 
 def resume(directory: Path, *hosts: HostFacts | UnreachableHost) -> tuple[Verdict, bool]:

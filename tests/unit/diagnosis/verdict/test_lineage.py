@@ -46,7 +46,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, starts
+from tests.unit.diagnosis.messages import codes, with_starts
 
 GONE = (node(1), node(2))
 ALONE = members(0)
@@ -226,10 +226,9 @@ def test_interrupted_forced_start_can_only_be_forced_again(applied: bool) -> Non
 @in_database
 def test_old_members_with_a_quorum_of_data_overrule_an_interrupted_forced_start(applied: bool) -> None:
     survivor = stopped(0, forced_data(committed=False, in_database=applied), marker=recovery_marker())
-    found = diagnose(inventory(), survey(survivor, stopped(1), stopped(2)))
+    found = diagnose(inventory(), with_starts(survey(survivor, stopped(1), stopped(2))))
     assert found.verdict is Verdict.RESTARTABLE
-    assert [host for host, _ in starts(found)] == [name(1), name(2)]
-    assert name(0) not in advice(found)
+    assert (found.to_start, found.others) == (names(1, 2), names(0))
 
 
 @in_database
@@ -351,20 +350,16 @@ def test_member_that_ran_on_entries_a_recovery_committed_rejoins_as_new(others: 
 
 
 def test_member_that_ran_on_such_entries_is_not_started_if_the_others_suffice() -> None:
-    found = diagnose(inventory(), survey(ran_committed(members(*THREE)), stopped(1), stopped(2)))
+    found = diagnose(inventory(), with_starts(survey(ran_committed(members(*THREE)), stopped(1), stopped(2))))
     assert found.verdict is Verdict.RESTARTABLE
-    assert [name(n) in advice(found) for n in THREE] == [False, True, True]
+    assert (found.to_start, found.others) == (names(1, 2), names(0))
 
 
 def test_entries_that_only_a_recovery_committed_are_not_compared() -> None:
     peer = data(1, last=(3, 115), commit=115, samples={110: (3, 9)})
-    found = diagnose(inventory(lost=[2]), survey(committed(), stopped(1, peer), unreachable(2)))
+    found = diagnose(inventory(lost=[2]), with_starts(survey(committed(), stopped(1, peer), unreachable(2))))
     assert found.verdict is Verdict.RESTARTABLE
-    new, segment = (
-        f"/var/lib/etcd/member/wal/{at}" for at in ("requorum.tmp", "0000000000000001-0000000000000064.wal")
-    )
-    back = f"cp -a {SAVED_SEGMENT} {new} && sync && mv -f {new} {segment} && sync && rm {SAVED_SEGMENT.rpartition('.')[0]}.* && "
-    assert dict(starts(found))[name(0)].startswith(back)
+    assert found.to_start == names(1, 0)
 
 
 def test_original_wal_is_restored_before_the_member_meets_its_old_peers() -> None:

@@ -139,8 +139,9 @@ def test_owner_is_corrected_for_a_forced_start() -> None:
     assert uncorrected(run, start_obstacles(survivor)) == []
 
 
-def test_nothing_is_started_during_a_forced_recovery() -> None:
-    assert codes(diagnosed(stopped(0, marker=recovery_marker()), stopped(1), stopped(2))) == ["members-stopped"]
+def test_members_that_return_before_the_forced_start_are_started() -> None:
+    found = diagnosed(stopped(0, marker=recovery_marker()), stopped(1), stopped(2))
+    assert (found.verdict, found.acts, found.to_start) == (Verdict.RESTARTABLE, True, names(0, 1, 2))
 
 
 def test_runbook_without_the_steps_refuses(monkeypatch: pytest.MonkeyPatch) -> None:

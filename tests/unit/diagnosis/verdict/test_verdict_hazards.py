@@ -37,7 +37,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, proof, starts, text
+from tests.unit.diagnosis.messages import advice, codes, proof, text, with_starts
 
 
 def bootstrapped(n: int) -> HostFacts:
@@ -73,10 +73,9 @@ def test_member_on_two_hosts_is_refused_with_quorum(copy: HostFacts) -> None:
     )
 
 
-def test_swapped_data_must_be_moved_back() -> None:
-    found = diagnose(inventory(), survey(stopped(0), stopped(1, data(2)), stopped(2, data(1))))
-    refused(found, Verdict.RESTARTABLE, f"Move the data to {name(2)}", f"Move the data to {name(1)}")
-    assert starts(found) == [(name(0), "systemctl start etcd")]
+def test_swapped_data_is_not_started() -> None:
+    found = diagnose(inventory(), with_starts(survey(stopped(0), stopped(1, data(2)), stopped(2, data(1)))))
+    refused(found, Verdict.RESTARTABLE, f"--survivor {name(0)}")
     assert "ETCD_LISTEN_PEER_URLS" not in advice(found)
 
 
@@ -290,10 +289,11 @@ def test_database_ahead_of_its_wal_must_not_be_started() -> None:
 
 
 def test_damaged_member_is_not_started_when_the_others_are_a_quorum() -> None:
-    found = diagnose(inventory(), survey(stopped(0), ahead(1), stopped(2)))
+    read = survey(stopped(0), ahead(1), stopped(2))
+    found, planned = diagnose(inventory(), read), diagnose(inventory(), with_starts(read))
     refused(found, Verdict.RESTARTABLE, AHEAD, f"{name(1)}: Do not start etcd on this data")
     assert codes(found) == [("data-damaged", name(1)), ("members-stopped", "")]
-    assert [host for host, _ in starts(found)] == [name(0), name(2)]
+    assert planned.to_start == names(0, 2)
 
 
 def test_an_unreadable_wal_needs_no_decision_beside_a_quorum_that_the_member_was_in() -> None:

@@ -13,7 +13,6 @@ from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from tests.unit.builders import (
     CRASHED,
-    STARTING,
     STOPPED,
     conf,
     data,
@@ -35,7 +34,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, proof, starts
+from tests.unit.diagnosis.messages import advice, codes, proof
 
 
 def test_healthy_when_all_members_respond_and_nothing_is_pending() -> None:
@@ -105,7 +104,6 @@ def test_stopped_member_with_its_data_is_started_not_removed(lost: tuple[int, ..
     assert not found.may_continue
     assert found.removals == ()
     assert codes(found) == [("member-stopped", name(2))]
-    assert starts(found) == [(name(2), "systemctl start etcd")]
 
 
 def test_unreachable_host_must_be_declared_lost() -> None:
@@ -256,7 +254,6 @@ def test_service_that_contains_a_stray_etcd_is_not_stopped() -> None:
 def test_start_advice_shows_the_unit_state() -> None:
     assert "inactive (dead)" in start_command(facts(0, unit=unit(STOPPED)))
     assert "failed (failed)" in start_command(facts(0, unit=unit(CRASHED)))
-    assert "journalctl" in start_command(facts(0, unit=unit(STARTING)))
 
 
 def test_only_a_linearizable_read_shows_quorum() -> None:

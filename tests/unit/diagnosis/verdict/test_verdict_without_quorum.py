@@ -14,7 +14,6 @@ from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.service import FENCE
 from requorum.inventory import Inventory
 from tests.unit.builders import (
     FIVE,
@@ -35,7 +34,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import advice, codes, commands, proof, starts
+from tests.unit.diagnosis.messages import advice, codes, proof, with_starts
 
 
 def test_lost_when_two_of_three_are_emptied() -> None:
@@ -110,18 +109,16 @@ def test_not_lost_when_two_of_five_are_gone() -> None:
 @pytest.mark.parametrize(
     ("host", "expected"),
     [
-        (stopped(1), "systemctl start etcd"),
-        (stopped(1, masked=True), "systemctl unmask etcd && systemctl start etcd"),
-        (stopped(1, fenced=True), FENCE),
-        (leaderless(1), "activating (start)"),
+        (stopped(1), "`requorum recover` starts"),
+        (stopped(1, masked=True), "systemctl unmask etcd"),
+        (leaderless(1), f"--survivor {name(0)}"),
     ],
 )
-def test_restartable_says_how_to_start(host: HostFacts, expected: str) -> None:
+def test_restartable_says_how_to_continue(host: HostFacts, expected: str) -> None:
     found = diagnose(inventory(), {**survey(leaderless(0), emptied(2)), name(1): host})
     assert (found.verdict, found.may_continue) == (Verdict.RESTARTABLE, False)
     assert not found.acts
     assert expected in advice(found)
-    assert "Do not force" in proof(found)
 
 
 def test_restartable_lists_the_easiest_member_to_start_first() -> None:
@@ -129,14 +126,9 @@ def test_restartable_lists_the_easiest_member_to_start_first() -> None:
     five = members(*FIVE)
     hosts = (leaderless(0, data(0, five)), stopped(1, fenced=True), stopped(2, masked=True), stopped(3))
     read = [replace(host, data=data(n, five)) for n, host in enumerate(hosts)]
-    found = diagnose(inventory(5), survey(*read, emptied(4, fenced=True)))
+    found = diagnose(inventory(5), with_starts(survey(*read, emptied(4, fenced=True))))
     assert found.verdict is Verdict.RESTARTABLE
-    assert starts(found) == [
-        (name(3), "systemctl start etcd"),
-        (name(2), "systemctl unmask etcd && systemctl start etcd"),
-        (name(1), f"rm -f {FENCE} && systemctl daemon-reload && systemctl start etcd"),
-    ]
-    assert name(0) not in advice(found)
+    assert found.to_start == names(3, 2, 1)
 
 
 @pytest.mark.parametrize("index", [95, 99, 100], ids=["in the database", "its last entry", "above it"])
@@ -145,16 +137,6 @@ def test_restartable_although_an_addition_was_rejected(index: int) -> None:
     rejected = (ConfChange(index, "add", 0xF4, "", (peer(1),)),)
     one, two = (stopped(n, data(n, commit=100, changes=rejected)) for n in (0, 1))
     assert diagnose(inventory(), survey(one, two, emptied(2))).verdict is Verdict.RESTARTABLE
-
-
-def test_restartable_lists_running_members_if_they_should_be_a_quorum() -> None:
-    found = diagnose(inventory(), survey(leaderless(0), leaderless(1), stopped(2)))
-    assert commands(found) == [
-        (name(2), "journalctl -u etcd"),
-        (name(2), "systemctl start etcd"),
-        (name(0), "journalctl -u etcd"),
-        (name(1), "journalctl -u etcd"),
-    ]
 
 
 def test_restartable_although_declared_lost() -> None:

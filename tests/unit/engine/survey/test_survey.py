@@ -80,6 +80,12 @@ class Scripted(Surveyor):
         foreign_urls(list(reached.values()))
         return {}
 
+    def _activity(self, facts: HostFacts) -> None:
+        return None
+
+    def _with_links(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return {}
+
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return {}
 

@@ -14,7 +14,7 @@ import pytest
 
 from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError
 from requorum.etcd.storage import raft_snapshot
-from requorum.facts import crash, leader_loss
+from requorum.facts import activity, crash, leader_loss, peers
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
@@ -72,6 +72,9 @@ class Counted(LocalShell):
             self.meanwhile.append("crash" if script == crash.COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
         if "\n{ dial " in script:  # the recorded WAL lists members that are on none of these hosts
+            self.probes += 1
+            return Said(0, "", "")
+        if peers.ASK in script or script == activity.ERRORS_COMMAND:  # the recorded addresses must not be contacted
             self.probes += 1
             return Said(0, "", "")
         known = {raft_snapshot.command(f"{self.data}/member/snap", f"{self.data}/member/wal"): "snapshots"}

@@ -1,0 +1,73 @@
+"""Read why members that are running have no leader. A healthy cluster, or one with too few members, is not probed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.diagnosis.preflight.stopped import is_stopped
+from requorum.facts import activity, peers
+from requorum.facts.activity import Activity, State
+from requorum.facts.host import HostFacts
+from requorum.facts.process import Process
+from requorum.remote import Remote, RemoteError, harmless
+
+
+def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> Activity | None:
+    """Return what an unhealthy member's process is doing. One that reports its status is observed only if `is_thorough`."""
+    process, has_status = _process_of(facts), facts.api.status is not None or facts.api.denied
+    if process is None or facts.api.is_healthy or (has_status and not is_thorough):
+        return None
+    command = activity.command(facts.conf, process.pid, has_status=has_status, is_thorough=is_thorough)
+    found = activity.parse(_output(remote, harmless(command)), process)
+    if not is_thorough:
+        return found
+    return replace(found, errors=activity.parse_errors(_output(remote, activity.ERRORS_COMMAND)))
+
+
+def should_have_leader(reached: Collection[HostFacts]) -> bool:
+    """Return whether a member runs without serving, although there is a quorum or enough members run for one."""
+    running = [f.data for f in reached if f.data and not lacks_usable_data(f) and not is_stopped(f)]
+    has_quorum = any(facts.api.is_healthy for facts in reached)
+    return any(has_quorum or len(running) > sum(not m.is_learner for m in data.members) // 2 for data in running)
+
+
+def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts]) -> dict[str, HostFacts]:
+    """Return the facts of the hosts that have data, with their links to each other and their activity."""
+    members = [facts for facts in reached if facts.has_data and not facts.move]
+    urls = [(facts.name, url) for facts in members for url in _listed_urls(facts) if peers.can_probe(url)]
+
+    def links_of(facts: HostFacts) -> tuple[peers.Link, ...]:
+        process, targets = _process_of(facts), [(name, url) for name, url in urls if name != facts.name]
+        command = peers.command(facts.conf, process.pid if process else 0, targets)
+        return peers.parse(_output(remotes[facts.name], harmless(command)), facts.name, targets)
+
+    def activity_of(facts: HostFacts) -> Activity | None:
+        is_explained = facts.activity and facts.activity.state is not State.WAITING
+        return facts.activity if is_explained else observe(remotes[facts.name], facts, is_thorough=True)
+
+    with ThreadPoolExecutor(max_workers=2 * len(members) or 1) as pool:
+        results = zip(members, pool.map(links_of, members), pool.map(activity_of, members), strict=True)
+        return {facts.name: replace(facts, links=links, activity=seen) for facts, links, seen in results}
+
+
+def _listed_urls(facts: HostFacts) -> tuple[str, ...]:
+    """Return the peer URLs that the member list has for this host's member, or else those of its settings."""
+    own = [m.peer_urls for m in facts.data.members if m.id == facts.data.node_id] if facts.data else []
+    return own[0] if own else facts.conf.peer_urls
+
+
+def _process_of(facts: HostFacts) -> Process | None:
+    """Return the member's process; None if there is none, or if it cannot be told from another."""
+    own = [one for one in facts.processes if one.has_arguments and one.uses_data_of(facts.conf)]
+    return own[0] if len(own) == 1 else None
+
+
+def _output(remote: Remote, command: str) -> str:
+    """Return a probe's output. One that fails has found nothing."""
+    try:
+        return remote.run(command, seconds=45).stdout
+    except RemoteError:
+        return ""

@@ -1,0 +1,107 @@
+"""Members that have their data and do not serve: what is restarted, what is refused, and what follows a failed start."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum import operations
+from requorum.changes.restart import KillHung
+from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.stopped import exit_key
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.engine.survey.leaderless import should_have_leader
+from requorum.facts import open_files
+from requorum.facts.activity import Activity, State
+from requorum.facts.host import HostFacts
+from requorum.facts.peers import Link, Outcome
+from requorum.procedures.start import StartRepair
+from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey
+from tests.unit.diagnosis.messages import with_starts
+from tests.unit.diagnosis.verdict.test_restart import codes, diagnosed, run_for, start_marker
+from tests.unit.runtimes.test_runtimes import container_unit, pod_unit
+
+
+def running(n: int, state: State = State.WAITING, outcome: Outcome = Outcome.ANSWERED) -> HostFacts:
+    host = leaderless(n)
+    links = tuple(Link(name(n), name(k), f"https://{name(k)}:2380", outcome) for k in range(3) if k != n)
+    seen = Activity(host.processes[0], state, ("/dev/sdb on /srv",), (f"error of m{n}",))
+    return replace(host, activity=seen, links=links)
+
+
+def after_start(host: HostFacts) -> HostFacts:
+    return replace(host, marker=start_marker((exit_key(host), "panic: unknown")))
+
+
+def with_survivor(*hosts: HostFacts, accept_loss: bool = False) -> Diagnosis:
+    given = inventory()
+    given = replace(given, etcd=replace(given.etcd, survivor=name(0), accept_loss=accept_loss))
+    return diagnose(given, with_starts(survey(*hosts)))
+
+
+@pytest.mark.parametrize("peers", [(healthy(0), healthy(2)), (running(0), emptied(2))], ids=["quorum", "no quorum"])
+def test_only_a_hung_process_is_restarted(peers: tuple[HostFacts, ...]) -> None:
+    found = diagnosed(running(1, State.HUNG), *peers)
+    assert (found.acts, found.to_start, found.settling) == (True, names(1), False)
+    assert codes(diagnosed(running(1, State.BUSY), *peers))[-1] == "member-busy"
+    stuck = diagnosed(running(1, State.STUCK_IN_IO), *peers).problems[-1]
+    assert (stuck.code, "/dev/sdb on /srv" in stuck.summary) == ("disk-not-responding", True)
+    assert [one.code for one in StartRepair(run_for(running(1, State.HUNG), *peers)).findings()] == ["member-hung"]
+
+
+def test_fence_kills_only_a_hung_process() -> None:
+    for unit in (leaderless(0).unit, container_unit(), pod_unit()):
+        for state in State:
+            changes = operations.fence.fence_host(replace(running(0, state), unit=unit))
+            assert any(isinstance(one, KillHung) for one in changes) is (state is State.HUNG)
+
+
+def test_process_with_deleted_files_is_never_killed() -> None:
+    process = replace(
+        leaderless(1).processes[0], only_open=open_files.parse("7 /var/lib/etcd/member/snap/db (deleted)//")
+    )
+    host = replace(leaderless(1), processes=(process,), activity=Activity(process, State.HUNG))
+    assert not diagnosed(healthy(0), host, healthy(2)).to_start
+    assert not any(isinstance(one, KillHung) for one in operations.etcd.stop(host))
+
+
+@pytest.mark.parametrize("outcome", [one for one in Outcome if one not in (Outcome.ANSWERED, Outcome.CONNECTED)])
+def test_blocked_network_is_never_worked_around(outcome: Outcome) -> None:
+    hosts = [after_start(running(n, outcome=outcome)) for n in range(3)]
+    for found in (with_survivor(*hosts, accept_loss=True), diagnosed(healthy(0), hosts[1], healthy(2))):
+        assert codes(found) == ["peer-port-blocked"]
+        assert f"{name(1)}  {name(2)}  https://{name(2)}:2380  {outcome.value}" in found.problems[0].summary
+
+
+def test_without_a_cause_the_errors_are_quoted_and_a_survivor_can_be_forced() -> None:
+    hosts = [running(n) for n in range(3)]
+    (problem,) = diagnosed(*hosts).problems
+    assert all(f"error of m{n}" in problem.summary for n in range(3))
+    assert problem.decisions == Decisions(survivor=name(0))
+    assert with_survivor(*hosts).verdict is Verdict.LOST
+    assert diagnosed(healthy(0), hosts[1], healthy(2)).problems[0].decisions == Decisions(replace=names(1))
+
+
+@pytest.mark.parametrize("host", [stopped(1), running(1), running(1, State.HUNG)])
+def test_member_is_replaced_after_a_failed_start(host: HostFacts) -> None:
+    found = diagnosed(healthy(0), after_start(host), healthy(2))
+    assert (found.acts, found.to_start, found.joiners, len(found.removals)) == (True, (), names(1), 1)
+
+
+def test_force_after_a_failed_start_needs_the_loss_accepted() -> None:
+    hosts = running(0), after_start(stopped(1, data(1, last=(2, 105)))), emptied(2)
+    assert [problem.decisions for problem in diagnosed(*hosts).problems] == [Decisions(survivor=name(0))]
+    assert [one.decisions for one in with_survivor(*hosts).problems] == [Decisions(survivor=name(0), accept_loss=True)]
+    assert with_survivor(*hosts, accept_loss=True).acts
+
+
+def test_named_survivor_is_not_forced_while_a_start_can_help() -> None:
+    assert with_survivor(stopped(0), stopped(1), emptied(2), accept_loss=True).to_start == names(0, 1)
+
+
+def test_ordinary_states_are_not_probed() -> None:
+    assert not should_have_leader([healthy(0), healthy(1), stopped(2)])
+    assert not should_have_leader([leaderless(0), stopped(1), emptied(2)])
+    assert should_have_leader([leaderless(0), leaderless(1)])
+    assert should_have_leader([healthy(0), healthy(1), leaderless(2)])
