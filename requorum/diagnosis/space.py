@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from requorum.audit.text import size as readable
 from requorum.decisions import Decisions
@@ -24,14 +23,6 @@ def is_out_of_space(facts: HostFacts) -> bool:
     """Return whether a member has the NOSPACE alarm, or will raise it at the next write."""
     quota = running_quota(facts) if facts.api.is_healthy else configured_quota(facts)
     return has_alarm(facts, NOSPACE) or (quota is not None and database_bytes(facts) >= quota)
-
-
-def without_alarm(facts: HostFacts) -> HostFacts:
-    """Return a member's facts without NOSPACE in its status. Any other alarm stays."""
-    if (status := facts.api.status) is None:
-        return facts
-    errors = tuple(error for error in status.errors if NOSPACE not in error)
-    return replace(facts, api=replace(facts.api, status=replace(status, errors=errors)))
 
 
 def effective_quota(facts: HostFacts) -> int:

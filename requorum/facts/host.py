@@ -99,21 +99,15 @@ class HostFacts:
     neighbours: tuple[str, ...] = ()
     """The units that run another etcd on this host. Their processes are not in `processes`."""
     live_data: DataDir | None = None
-    """The data of a healthy member. It is read only if emptied hosts may have bootstrapped another cluster."""
-    key_count: int | None = None
-    """The number of v3 keys. It is read only on the hosts of such a cluster."""
+    """The data of a healthy member. It is read only if the hosts may have separate histories."""
     restored_by: Marker | None = None
     """The marker of the last finished restore whose cluster this host was a member of."""
     matches_snapshot: bool | None = None
     """Its database has a record in common with the snapshot to restore; None if they were not compared."""
-    is_discarded: bool = False
-    """Its data belongs to a history that the run discards, and has been taken out of these facts."""
     has_v2_data: bool = False
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
     agreement: Agreement | None = None
     """The healthy members that have the same data as this one; None if they were not compared."""
-    rejection: str = ""
-    """Why a repair replaces this member, although its own facts show no fault."""
     may_start: bool = False
     """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
     activity: Activity | None = None

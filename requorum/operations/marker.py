@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
+from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.preflight.stopped import START, is_stopped
 from requorum.diagnosis.restore.records import as_record, record_for
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.lineage import dropped_by_force
-from requorum.diagnosis.verdict.replacement import REPAIR_NAME
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts import marker
@@ -42,7 +42,7 @@ def marker_for(
     written = facts.has_data and not foreign and not (facts.data and facts.data.unwritten)
     if template.restore and facts.data and facts.data.is_damaged:  # an abort could not start etcd on damaged data
         written = False
-    is_replaced = any(work.name == REPAIR_NAME and facts.name in work.hosts for work in template.repairs)
+    is_replaced = any(work.name == REPLACE and facts.name in work.hosts for work in template.repairs)
     if is_replaced and facts.data and (facts.data.error or facts.data.crash):
         written = False
     etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)

@@ -6,8 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from requorum.audit.terms import Terms
-from requorum.diagnosis.hazards.histories import without_discarded
-from requorum.diagnosis.hazards.other_cluster import without_other_cluster
+from requorum.diagnosis.assessment.hosts import without_given_up
 from requorum.diagnosis.rollback import RollbackPlan, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
@@ -26,7 +25,7 @@ class AbortProcedure(Procedure):
         if not self.applies():
             return found
         run = self.run
-        survey = without_other_cluster(run.inventory, without_discarded(run.survey, found.discarded))
+        survey = without_given_up(run.inventory, run.survey)
         return replace(found, rollback=plan_rollback(run.inventory, survey, run.client_hosts))
 
     def applies(self) -> bool:

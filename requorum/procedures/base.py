@@ -12,7 +12,6 @@ from requorum.audit.records import Record
 from requorum.audit.terms import Terms
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.run import Run
 
 Item = tuple[str, str]
@@ -33,10 +32,6 @@ class Procedure(ABC):
     def advise_unconfigured(self, hosts: Collection[str]) -> str:
         """Return how hosts get back the configuration that they have lost, if this procedure knows a way."""
         return ""
-
-    def disregard(self, survey: Survey) -> Survey:
-        """Return the survey on which the verdict is to be given."""
-        return survey
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles."""

@@ -16,7 +16,6 @@ from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.members import may_join
 from requorum.diagnosis.verdict.restart import NO_LOSS
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
 from requorum.facts.certificates import PAIRS
 from requorum.facts.host import HostFacts
@@ -65,17 +64,10 @@ class CertificateRepair(Repair):
             if any(fault.kind == "peer" for fault in renewal.find_faults(facts, reached))
         }
 
-    def disregard_fault(self, survey: Survey) -> Survey:
-        """Count the certificates as correct. Beside a quorum, a database that is being written counts as readable."""
-        work, has_quorum = self._pending(), any(facts.api.is_healthy for facts in self.run.reached.values())
-        changed = dict(survey)
-        for name in work.hosts if work else ():
-            if isinstance(facts := survey[name], HostFacts):
-                data, kinds = facts.data, tuple(renewal.configured_kinds(facts))
-                if has_quorum and data and data.busy and data.log:
-                    data = replace(data, error="", busy=False)
-                changed[name] = replace(facts, data=data, certificates=replace(facts.certificates, renewed=kinds))
-        return changed
+    def renewed(self) -> dict[str, tuple[str, ...]]:
+        """Return the kinds of certificates that will be correct after this run, by host."""
+        work, reached = self._pending(), self.run.reached
+        return {name: tuple(renewal.configured_kinds(f)) for name, f in reached.items() if work and name in work.hosts}
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""

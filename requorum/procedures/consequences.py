@@ -16,13 +16,11 @@ from requorum.etcd.bump import Bump
 from requorum.procedures.base import Item
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
-_OTHER_CLUSTER = "Discard"
-"""The label of what another cluster contains. Its clients may keep writing."""
 _PROTECTION = "Protect"
-"""The label of what keeps that cluster away from the survivor. It depends on which of them is running at the moment."""
+"""The label of what keeps another cluster away from the survivor. It depends on which of them is running at the moment."""
 TAKEN, REVISION = "Taken", "Revision"
 """The labels of a snapshot's age and of the bump. Their numbers can grow."""
-NOT_BINDING = (_OTHER_CLUSTER, _PROTECTION, TAKEN, REVISION)
+NOT_BINDING = (_PROTECTION, TAKEN, REVISION)
 """The labels of the items that may change without voiding a confirmation."""
 
 
@@ -87,8 +85,7 @@ def about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
 
 
 def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
-    """Yield what the cluster contains that emptied hosts have bootstrapped, and what will happen to it."""
-    yield from ((_OTHER_CLUSTER, text) for text in diagnosis.other_cluster_contents)
+    """Yield what will happen to the histories that are not kept."""
     yield from about(
         diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
     )

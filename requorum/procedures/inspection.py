@@ -25,8 +25,8 @@ from requorum.facts.host import UnreachableHost
 from requorum.problems import Problem
 from requorum.procedures.base import Procedure
 from requorum.procedures.outlook import look_ahead
-from requorum.procedures.registry import Procedures, repairable_faults, unknown_repairs
-from requorum.procedures.salvage import is_restoring
+from requorum.procedures.registry import Procedures, means_of, repairable_faults, unknown_repairs
+from requorum.procedures.salvage import forget_salvage, is_restoring
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -144,10 +144,8 @@ def _conclude(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
 
 def _diagnose(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
     run.adopt_recovery()
-    survey = run.survey
-    for procedure in procedures:
-        survey = procedure.disregard(survey)
-    found = diagnose(run.inventory, survey)
+    forget_salvage(run)
+    found = diagnose(run.inventory, run.survey, means=means_of(run))
     for procedure in procedures:
         found = procedure.diagnose(found)
     run.adopt_recovery()  # a new restore has dropped the markers of the recovery that it supersedes

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum import __version__, invocation
+from requorum.diagnosis.assessment.means import Means
 from requorum.engine.run import Run
 from requorum.problems import Problem
 from requorum.procedures.abort import AbortProcedure
@@ -46,6 +47,12 @@ class Procedures:
         """Those that the run carries out, under one confirmation."""
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
+
+
+def means_of(run: Run) -> Means:
+    """Return what the diagnosis may plan with."""
+    names, histories = {kind.name for kind in REPAIRS if kind(run).may_begin}, HistoryRepair(run)
+    return Means(names, CertificateRepair(run).renewed(), histories.compare if histories.may_begin else None)
 
 
 def unknown_repairs(run: Run) -> list[Problem]:

@@ -1,6 +1,6 @@
 """The base of the procedures that correct one kind of fault, alone or together with a recovery.
 
-A repair never overrules the diagnosis. It takes its fault out of the survey, and every rule then judges what is left.
+A repair never overrules the diagnosis, which knows the repairs that a run can make and plans with them.
 The steps of a recovery write its marker, take the backups and verify the cluster.
 """
 
@@ -15,7 +15,6 @@ from requorum import bundle, invocation
 from requorum.audit.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.terms import REPAIR
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
@@ -44,9 +43,9 @@ class Repair(Procedure):
 
     terms = REPAIR
 
-    @abstractmethod
     def find(self) -> Collection[str]:
         """Return the hosts to repair, from `run.reached` and `run.options`. There is no diagnosis yet."""
+        return ()
 
     @abstractmethod
     def describe(self) -> str:
@@ -59,10 +58,6 @@ class Repair(Procedure):
     def details(self) -> Mapping[str, str]:
         """Return what a resumed run or an abort cannot find out again. The marker keeps the first value of each key."""
         return {}
-
-    def disregard_fault(self, survey: Survey) -> Survey:
-        """Return the survey without the fault, if the diagnosis would otherwise refuse because of it."""
-        return survey
 
     def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
         """Return why the repair must not be made."""
@@ -126,23 +121,26 @@ class Repair(Procedure):
         """Return what earlier runs have begun and what is found now."""
         if not self.is_available():
             return None
-        run, recorded = self.run, self._recorded()
+        recorded = self._recorded()
         hosts = set(self.find() if self.may_begin else ())
         details = dict(self.details() if hosts else {})
         for one in recorded:
             hosts.update(one.hosts)
             details.update(one.details)
-        hosts -= {host.name for host in run.inventory.etcd.hosts if host.lost and host.name not in run.reached}
-        in_order = tuple(name for name in run.inventory.host_names if name in hosts)
-        return RepairWork(self.name, in_order, tuple(sorted(details.items()))) if in_order else None
+        return self._work(hosts, details)
 
-    def disregard(self, survey: Survey) -> Survey:
-        """Take the fault out of the survey only if this run is to repair it."""
-        return self.disregard_fault(survey) if self._pending() else survey
+    def _work(self, hosts: Collection[str], details: Mapping[str, str]) -> RepairWork | None:
+        run = self.run
+        present = (host.name for host in run.inventory.etcd.hosts if host.name in run.reached or not host.lost)
+        in_order = tuple(name for name in present if name in hosts)
+        return RepairWork(self.name, in_order, tuple(sorted(details.items()))) if in_order else None
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the repair as pending work."""
-        if (work := self._pending()) is None:
+        return self._with_work(found, self._pending())
+
+    def _with_work(self, found: Diagnosis, work: RepairWork | None) -> Diagnosis:
+        if work is None:
             return found
         return replace(
             found,

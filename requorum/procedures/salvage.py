@@ -10,7 +10,6 @@ from requorum.diagnosis.restore import rules, salvage
 from requorum.diagnosis.restore.records import RestoredCluster, find_restored_cluster
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.members import classify
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.run import Run
 from requorum.engine.snapshots.file import SnapshotError
 from requorum.etcd.snapshot import Replayed, Snapshot
@@ -34,6 +33,11 @@ def is_restoring(run: Run) -> bool:
     return is_resumed or any(map(run.options.get, (RESTORE_OPTION, REVISION_OPTION, _SALVAGES)))
 
 
+def forget_salvage(run: Run) -> None:
+    """Let the next diagnosis begin as an ordinary one, even if the last one has turned into a salvage."""
+    run.options = {name: value for name, value in run.options.items() if name != _SALVAGES}
+
+
 class SalvageProcedure(RestoreProcedure):
     """Extends the restore with snapshots that come from a replay. A plain `--restore` only gains a notice."""
 
@@ -44,11 +48,6 @@ class SalvageProcedure(RestoreProcedure):
     @property
     def _is_replaying(self) -> bool:
         return bool(self.run.options.get(REVISION_OPTION) or self.run.options.get(_SALVAGES))
-
-    def disregard(self, survey: Survey) -> Survey:
-        """Begin each diagnosis as an ordinary one."""
-        self.run.options = {name: value for name, value in self.run.options.items() if name != _SALVAGES}
-        return survey
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Resume or begin a replay, if one is asked for or nothing else can help."""
@@ -66,6 +65,8 @@ class SalvageProcedure(RestoreProcedure):
                 return resumed
         if revision:
             return self._repeat(asked) or self._begin(found, asked, given)
+        if not unfinished and run.mode != "checks" and salvage.is_chosen(found, run.inventory):
+            return self._begin(found, asked, None)
         if unfinished or not salvage.needs_salvage(found, reached):
             return found
         is_automatic = not salvage.may_have_data_elsewhere(run.inventory, reached)
@@ -76,7 +77,7 @@ class SalvageProcedure(RestoreProcedure):
     def _begin(self, found: Diagnosis, asked: Replayed, given: Snapshot | None) -> Diagnosis:
         run = self.run
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
-        if problems and not asked.to_revision:
+        if problems and not asked.to_revision and not salvage.is_chosen(found, run.inventory):
             named = {problem.host for problem in problems if problem.host}
             others = (problem for problem in found.problems if problem.host not in named)
             return salvage.with_offer(_refusal(*problems, *others), salvage.ONCE_RESOLVED)

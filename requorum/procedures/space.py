@@ -13,12 +13,12 @@ from requorum import operations
 from requorum.audit.text import size as readable
 from requorum.decisions import QUOTA_OPTION
 from requorum.diagnosis import space
+from requorum.diagnosis.assessment.means import FREE_SPACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, has_quota_flag, running_quota
 from requorum.diagnosis.preflight.start_failures import start_obstacles
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.members import may_join
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
@@ -37,7 +37,7 @@ _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 class FreeSpace(Repair):
     """Compact the history, defragment the members and disarm the NOSPACE alarm."""
 
-    name, title = "nospace", "Free space"
+    name, title = FREE_SPACE, "Free space"
     steps_file = "test_full_quota.py"
     no_return, no_return_steps = "compacting the history", ("test_compact",)
     corrects = ("quota-too-small",)
@@ -53,10 +53,6 @@ class FreeSpace(Repair):
             yield Problem(
                 "alarm-nospace", "", "The database has reached its quota (NOSPACE), so etcd refuses every write."
             )
-
-    def disregard_fault(self, survey: Survey) -> Survey:
-        """Return the survey without the alarm."""
-        return {name: space.without_alarm(f) if isinstance(f, HostFacts) else f for name, f in survey.items()}
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the repair, unless only data that is going to be replaced is out of space."""

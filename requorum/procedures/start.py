@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from requorum.diagnosis.preflight.requirements import check_user_access
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.diagnosis.preflight.stopped import PERMISSIONS, START, has_wrong_owner, is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
@@ -35,16 +34,6 @@ class StartRepair(Repair):
     title = "Start stopped members"
     steps_file = "test_stopped_members.py"
     corrects = (PERMISSIONS,)
-
-    def find(self) -> Collection[str]:
-        """Return no host. `diagnose` adds them."""
-        return ()
-
-    def disregard(self, survey: Survey) -> Survey:
-        """Let the diagnosis know that a stopped member is no reason to refuse."""
-        if not self.may_begin:
-            return survey
-        return {name: replace(f, may_start=True) if isinstance(f, HostFacts) else f for name, f in survey.items()}
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the hosts of this run to those of earlier runs, except for members that are now to be replaced."""

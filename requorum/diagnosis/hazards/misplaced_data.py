@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from pathlib import PurePosixPath
 
 from requorum import invocation
 from requorum.decisions import Decisions
@@ -14,50 +13,14 @@ from requorum.diagnosis.verdict.unreachable import (
     reached_hosts,
     unreachable_host_problem,
 )
-from requorum.diagnosis.wording import command, lines, rerun_with, salvage_command, set_lost
-from requorum.etcd.config.model import EtcdConfig
+from requorum.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine import BACKUP_PREFIX
 from requorum.facts.nearby_data import SECONDS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within {SECONDS} s."
-
-
-def set_aside_command(path: str) -> str:
-    """Return the command that renames a directory in place, so that it is never taken for member data again.
-
-    The survey ignores names that begin with `BACKUP_PREFIX`. A directory that was set aside there earlier gets a
-    numbered suffix. `mv` would otherwise fail, and it must be kept.
-    """
-    directory = PurePosixPath(path)
-    return f"mv --backup=numbered -T {directory} {directory.with_name(BACKUP_PREFIX + directory.name)}"
-
-
-def move_aside_steps(hosts: Sequence[HostFacts]) -> str:
-    """Return how to move the member data of these hosts aside by hand. Hosts with the same paths share a command."""
-    return "\n".join(
-        f"On {names}, move the data aside and keep it:\n{steps}" for names, steps in move_aside_by_host(hosts)
-    )
-
-
-def move_aside_by_host(hosts: Sequence[HostFacts]) -> list[tuple[str, str]]:
-    """Return pairs of host names and the lines that move their member data aside."""
-    names: dict[str, list[str]] = {}
-    for facts in hosts:
-        names.setdefault(_move_aside_lines(facts.conf), []).append(facts.name)
-    return [(", ".join(group), steps) for steps, group in names.items()]
-
-
-def _move_aside_lines(conf: EtcdConfig) -> str:
-    """Return the lines for one host. A WAL outside `member` must be moved too, or it would be read again."""
-    data_dir = conf.data_dir.rstrip("/")
-    move = command(set_aside_command(f"{data_dir}/member"))
-    if conf.wal_dir.startswith(f"{data_dir}/member/"):
-        return move
-    return lines(move, f"Also move the contents of {conf.wal_dir} into {data_dir}/{BACKUP_PREFIX}log.")
 
 
 def is_empty_host(facts: HostFacts) -> bool:

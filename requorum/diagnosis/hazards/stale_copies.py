@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.diagnosis.hazards.foreign_cluster import foreign_cluster_on_disk
+from requorum.diagnosis.assessment.histories import are_contradictory
 from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.etcd.storage.data_dir import DataDir
@@ -50,7 +50,7 @@ def _is_stale(copy: HostFacts, newest: Candidate, newest_host: HostFacts) -> boo
         and data.last[1] <= newest.last_kept
         and (data.revision or 0) <= newest.revision
         and 0 < data.last_start <= newest_data.last_start
-        and not foreign_cluster_on_disk([newest_host, copy], may_start=False)
+        and not are_contradictory(newest_host, copy)
     )
 
 

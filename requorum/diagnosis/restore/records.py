@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
-from requorum.etcd.storage.data_dir import DataDir
+from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.restore import has_restored_data, started_hosts
@@ -94,22 +93,6 @@ def find_superseded(reached: Sequence[HostFacts]) -> dict[str, str]:
     """Return the hosts that took no part in a restore and still have the old cluster, each with a restored host."""
     cluster = find_restored_cluster(reached)
     return {f.name: cluster.names[0] for f in reached if _is_superseded(f, cluster)} if cluster else {}
-
-
-def without_empty_bootstraps(survey: Survey) -> Survey:
-    """Return the survey in which a host counts as empty if etcd has only bootstrapped there next to a restored cluster.
-
-    A reprovisioned host has the old token in its settings, so it bootstraps under another cluster ID than the restored one.
-    """
-    reached = reached_hosts(survey)
-    cluster, superseded = find_restored_cluster(reached), find_superseded(reached)
-    emptied = {
-        f.name: replace(f, data=DataDir(None, None, "", unwritten=True))
-        for f in reached
-        if cluster and f.name not in superseded and f.cluster_id != cluster.restore.cluster_id
-        if f.data is not None and f.data.unwritten and not f.api.is_healthy
-    }
-    return {**survey, **emptied}
 
 
 def is_outdated(facts: HostFacts, marker: Marker, reached: Sequence[HostFacts]) -> bool:

@@ -31,6 +31,12 @@ def needs_salvage(found: Diagnosis, reached: Sequence[HostFacts]) -> bool:
     return any(problem.code == _NO_USABLE_DATA for problem in found.problems) and any(map(has_member_files, reached))
 
 
+def is_chosen(found: Diagnosis, inventory: Inventory) -> bool:
+    """Return whether the operator has named data that can be neither started nor forced, and accepts the loss."""
+    is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in found.problems)
+    return is_asked and bool(inventory.decisions.survivor) and inventory.decisions.accept_loss
+
+
 def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
     """Return whether mounting a disk or putting a directory back may make a salvage unnecessary."""
     return any(

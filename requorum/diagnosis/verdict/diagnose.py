@@ -1,16 +1,16 @@
 """Turn a survey into a verdict, a survivor and a role for each host.
 
 Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
-host that might have newer data was either read or declared lost. Whatever cannot be established is refused. A quorum
-that depends on an emptied voter does not count as one (`hazards.rejoined_voter`).
+host that might have newer data was either read or declared lost. Whatever cannot be established is refused.
 
-The diagnosis does no I/O. `restore` decides first whether a snapshot is to be restored. Otherwise it runs in one direction:
+`restore` decides first whether a snapshot is to be restored. Otherwise the diagnosis runs in one direction:
 
-1. `hazards.other_cluster` finds emptied hosts that have bootstrapped again. If that loss is accepted, they count as empty.
-   So do the emptied voters that `hazards.rejoined_voter` finds.
-2. `members` classifies each host and each member once.
+1. `assessment` decides whose data is kept, and what each host has compared with it.
+2. `members` classifies the members of the kept cluster.
 3. `rules` applies ordered lists of rules, each of which may refuse.
-4. `survivor` chooses the member to force, if it comes to that.
+4. The plan is the mildest action that can work: start members, replace them under a quorum, or force the survivor.
+
+The diagnosis does no I/O, except through `Means.compare`.
 """
 
 from __future__ import annotations
@@ -19,23 +19,24 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.diagnosis import addresses
+from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing, as_fenced, assess_discarded
+from requorum.diagnosis.assessment.means import NO_MEANS, Means
+from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
+from requorum.diagnosis.assessment.selection import Selection, select_history
 from requorum.diagnosis.bump import find_interrupted_swap
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
-from requorum.diagnosis.hazards.other_cluster import OtherCluster, find_empty_control_plane, find_other_cluster
-from requorum.diagnosis.hazards.rejoined_voter import find_rejoined_voters, is_about_to_serve
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
-from requorum.diagnosis.restore.records import without_empty_bootstraps
+from requorum.diagnosis.preflight.stopped import START
 from requorum.diagnosis.restore.rules import Decision, decide_restore
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
-from requorum.diagnosis.verdict.lineage import find_stale_members, removed_by
+from requorum.diagnosis.verdict.lineage import removed_by
 from requorum.diagnosis.verdict.members import (
     Hosts,
-    HostState,
     MemberState,
     Outage,
     Quorum,
@@ -45,10 +46,9 @@ from requorum.diagnosis.verdict.members import (
     may_join,
 )
 from requorum.diagnosis.verdict.names import Verdict as Verdict
-from requorum.diagnosis.verdict.replacement import Replacement
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, choose_survivor
-from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import acceptance, lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
@@ -89,8 +89,8 @@ class Diagnosis:
     """The names of failed members whose hosts are not in the inventory."""
     removals: tuple[Member, ...] = ()
     """The members that the running cluster is to remove."""
-    replaced: tuple[Replacement, ...] = ()
-    """The members that have data and are replaced all the same."""
+    assessments: tuple[Assessment, ...] = ()
+    """What each host has, compared with the kept data."""
     may_continue: bool = True
     """Whether the runbook may continue. If not, `problems` says why."""
     settling: bool = False
@@ -103,19 +103,8 @@ class Diagnosis:
     """The running cluster was never written to through the v3 API, so its members may have been emptied."""
     unstarted: tuple[Member, ...] = ()
     """The members that were added, have never started and have no host. They are dropped, and are not missing."""
-    other_cluster: tuple[str, ...] = ()
-    """Those of `others` that have bootstrapped another cluster, which may be discarded."""
-    other_cluster_contents: tuple[str, ...] = ()
-    """What that cluster contains. The numbers change while clients write to it."""
-    discarded: tuple[str, ...] = ()
-    """The hosts that still have a history which the run discards. They are treated like `other_cluster`."""
-    rejoined: tuple[str, ...] = ()
-    """Those of `others` that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
     is_survivor_exposed: bool = False
-    """The survivor is running, and the leader of that cluster can send it entries."""
-    stopped_after_abort: tuple[str, ...] = ()
-    """Those of `other_cluster` that an abort must not start, because their leader would reach a running original,
-    or because they would serve an empty Kubernetes cluster."""
+    """The survivor is running, and the leader of another history can send it entries."""
     restore: Restore | None = None
     """Under RESTORE, the restore to carry out."""
     bump: Bump | None = None
@@ -138,6 +127,35 @@ class Diagnosis:
     """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
     ahead: tuple[str, ...] = ()
     """Those of `others` that have committed more than any member of a restarted cluster has."""
+
+    def having(self, standing: Standing) -> tuple[Assessment, ...]:
+        """Return the assessments with this standing."""
+        return tuple(one for one in self.assessments if one.standing is standing)
+
+    @property
+    def replaced(self) -> tuple[Assessment, ...]:
+        """The members that have data and are replaced all the same."""
+        return self.having(Standing.FAULTY)
+
+    @property
+    def other_cluster(self) -> tuple[str, ...]:
+        """The hosts that still have a history which is not kept."""
+        return tuple(one.host for one in self.having(Standing.APART))
+
+    @property
+    def discarded(self) -> tuple[str, ...]:
+        """Those of `other_cluster` whose data comes from this cluster, so that any client may have used it."""
+        return tuple(one.host for one in self.assessments if one.reason == OTHER_HISTORY)
+
+    @property
+    def stopped_after_abort(self) -> tuple[str, ...]:
+        """Those of `other_cluster` that an abort must not start."""
+        return tuple(one.host for one in self.assessments if one.is_unsafe_to_start)
+
+    @property
+    def rejoined(self) -> tuple[str, ...]:
+        """The hosts that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
+        return tuple(one.host for one in self.having(Standing.REJOINED))
 
     @property
     def acts(self) -> bool:
@@ -171,90 +189,92 @@ class Diagnosis:
         )
 
 
-def diagnose(inventory: Inventory, survey: Survey, snapshot: Snapshot | None = None) -> Diagnosis:
+def diagnose(
+    inventory: Inventory, survey: Survey, snapshot: Snapshot | None = None, means: Means = NO_MEANS
+) -> Diagnosis:
     """Return the diagnosis of a cluster, given what was read from each etcd host, and the snapshot to restore if any."""
-    hosts = classify(inventory, survey)
+    hosts = classify(inventory, _with_means(survey, means), means)
     decision = decide_restore(hosts, snapshot)
     if decision.problems:
         return _unproven(decision.proof, decision.problems)
     if decision.restore is not None:
         return _roles_in_restore(hosts, decision)
-    found = _diagnose_without_snapshot(inventory, survey)
+    found = _diagnose_without_snapshot(hosts)
     return replace(found, proof=(*decision.proof, *found.proof), is_already_restored=decision.is_already_restored)
 
 
-def _diagnose_without_snapshot(inventory: Inventory, survey: Survey) -> Diagnosis:
-    other = find_other_cluster(inventory, survey)
-    if other is not None and other.is_accepted:
-        return _diagnose_without_other_cluster(inventory, survey, other)
-    if other is None and (problems := find_empty_control_plane(reached_hosts(survey))):
-        return _unproven((), [*problems, *connection_problems(survey)])
-    found = _diagnose_original(inventory, without_empty_bootstraps(survey))
-    if other is None or not (other.is_serving or (other.is_written and not found.may_continue)):
-        return found
-    # Any other verdict mistakes the two clusters for one, and its advice would let them meet.
-    return (found if found.verdict is Verdict.UNPROVEN else _unproven((), ())).refused([other.problem()], first=True)
+def _with_means(survey: Survey, means: Means) -> Survey:
+    """Note on each host whether the run can start its member, and which certificates it will have replaced by then."""
+    found, has_quorum = dict(survey), any(facts.api.is_healthy for facts in reached_hosts(survey))
+    for facts in reached_hosts(survey) if means.repairs or means.renewed else ():
+        data, renewed = facts.data, means.renewed.get(facts.name, ())
+        if renewed and has_quorum and data and data.busy and data.log:  # It follows the quorum, but cannot be queried.
+            data = replace(data, error="", busy=False)
+        certificates = replace(facts.certificates, renewed=renewed)
+        found[facts.name] = replace(facts, data=data, certificates=certificates, may_start=START in means.repairs)
+    return found
 
 
-def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other: OtherCluster) -> Diagnosis:
-    """Return the diagnosis of the original cluster, in which the hosts of `other` count as emptied."""
-    names = tuple(facts.name for facts in other.hosts)
-    found = _diagnose_original(inventory, other.disregarded_in(survey), names)
-    if found.members and not {facts.name for facts in other.originals} & set(found.members):
-        return _unproven(other.describe(), [other.incomplete(found.members)])
-    # A host that returns after its removal is fenced at once, like any other removed member.
-    removers = find_stale_members(reached_hosts(survey))
-    returned = {f.name for f in other.hosts if removers.get(f.name, f.name) not in names and not stays_stopped(f)}
-    is_original_running = any(facts.unit.is_running or facts.processes for facts in other.originals)
-    return replace(
-        found,
-        proof=(*other.describe(), *found.proof),
-        loss=lines(other.loss, found.loss if found.loss != NO_LOSS else "") if found.loss else "",
-        stale_members=_in_order(inventory, {*found.stale_members, *returned}),
-        unfenced=_in_order(inventory, {*found.unfenced, *returned}),
-        other_cluster=tuple(name for name in names if name in found.others),
-        other_cluster_contents=other.describe(),
-        is_survivor_exposed=any(facts.name == found.survivor for facts in other.exposed),
-        stopped_after_abort=names if is_original_running or other.is_bare else (),
-    )
-
-
-def _diagnose_original(inventory: Inventory, survey: Survey, bootstrapped: Sequence[str] = ()) -> Diagnosis:
-    """Return the diagnosis of a survey without another cluster. Voters that rejoined without data may count as emptied."""
-    found = _diagnose(classify(inventory, survey, bootstrapped))
-    rejoined = find_rejoined_voters(survey)
-    if rejoined is None or found.verdict is Verdict.UNPROVEN:
-        return found
-    if rejoined.allows_bump(inventory):
-        hosts = classify(inventory, rejoined.disregarded_in(survey), bootstrapped)
-        forced = _diagnose(replace(hosts, rejoined=frozenset(facts.name for facts in rejoined.hosts)))
-        if forced.acts or not rejoined.survivor.api.is_healthy:
-            return replace(
-                forced,
-                proof=(rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM)),
-                rejoined=tuple(facts.name for facts in rejoined.hosts),
-                settling=rejoined.is_electing,
-            )
-    return replace(found, loss=rejoined.loss_without_bump if found.loss else "")
-
-
-def _diagnose(hosts: Hosts) -> Diagnosis:
+def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
     if swapping := find_interrupted_swap(hosts.reached):  # Its data directory looks emptied, but is not.
         proof = (f"The revision bump on {swapping.name} was interrupted while its data was being replaced.",)
         found = _roles_alone(hosts, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
         return found.refused(first_objection((rules.runtime_conflict, rules.unsupported_host), hosts))
-    if problems := first_objection(rules.EVERY_CLUSTER, hosts):
+    if problems := first_objection(rules.BEFORE_ASSESSMENT, hosts):
         return _unproven((), problems)
+    selection = select_history(hosts.inventory, hosts.reached, hosts.means)
+    discarded = assess_discarded(selection)
+    if selection.problems:
+        return replace(_unproven(selection.describe(), selection.problems), assessments=tuple(discarded))
+    found = _diagnose_kept(classify(hosts.inventory, as_fenced(hosts.survey, selection), hosts.means, discarded))
+    return _add_other_histories(found, hosts, selection) if discarded else found
+
+
+def _add_other_histories(found: Diagnosis, hosts: Hosts, selection: Selection) -> Diagnosis:
+    """Add the comparison and its loss. An emptied host that returns after its removal is fenced at once, as any other."""
+    inventory, new = hosts.inventory, selection.bootstrapped
+    returned = {f.name for f in hosts.stale if f.name in new and hosts.removed_by[f.name] not in found.other_cluster}
+    returned -= {facts.name for facts in hosts.stale if stays_stopped(facts)}
+    within = "" if found.loss == NO_LOSS else f"Within the kept history: {found.loss}"
+    return replace(
+        found,
+        proof=(*selection.describe(), *found.proof),
+        loss=found.loss and lines(selection.describe_loss(inventory), within),
+        stale_members=_in_order(inventory, {*found.stale_members, *returned}),
+        unfenced=_in_order(inventory, {*found.unfenced, *returned}),
+        is_survivor_exposed=found.survivor in selection.exposed,
+    )
+
+
+def _diagnose_kept(hosts: Hosts) -> Diagnosis:
+    """Return the diagnosis of the kept history. Voters that have rejoined it without data may count as emptied."""
+    found, rejoined = _diagnose(hosts), find_rejoined_voters(hosts.survey)
+    if rejoined is None or found.verdict is Verdict.UNPROVEN:
+        return found
+    if rejoined.allows_bump(hosts.inventory):
+        survey, discarded = as_fenced(hosts.survey, rejoined.selection), found.having(Standing.APART)
+        forced = _diagnose(classify(hosts.inventory, survey, hosts.means, (*discarded, *rejoined.assess())))
+        if forced.acts or not rejoined.survivor.api.is_healthy:
+            proof = (rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM))
+            return replace(forced, proof=proof, settling=rejoined.is_electing)
+    return replace(found, loss=rejoined.loss_without_bump if found.loss else "")
+
+
+def _diagnose(hosts: Hosts) -> Diagnosis:
+    assessed = tuple(hosts.assessments.values())
+    unreplaced = tuple(one for one in assessed if one.standing is not Standing.FAULTY)
+    if problems := first_objection(rules.EVERY_CLUSTER, hosts):
+        return replace(_unproven((), problems), assessments=unreplaced)
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
-    if any(not one.fault for one in hosts.candidates) or hosts.healthy:  # Otherwise there is no cluster to rejoin.
-        replaced = tuple(hosts.replaced.values())
-        found = replace(found, replaced=replaced, proof=(*found.proof, *map(str, replaced)))
+    can_rejoin = hosts.healthy or any(not one.fault for one in hosts.candidates)
+    found = replace(found, assessments=assessed if can_rejoin else unreplaced)
+    found = replace(found, proof=(*found.proof, *map(str, found.replaced)))
     return _add_earlier_recoveries(_add_moves(found, hosts), hosts)
 
 
 def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
     if problems := first_objection(rules.ONE_QUORUM, hosts):
-        return _unproven((), problems)
+        return replace(_unproven((), problems), settling=True)
     quorum = classify_quorum(hosts)
     proof = evidence.describe_quorum(quorum)
     if problems := first_objection(rules.WITH_QUORUM, quorum):
@@ -358,7 +378,9 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),
         unstarted=outage.hostless,
         settling=any(
-            is_about_to_serve(f, len(outage.voters)) for f in outage.emptied if f.name not in hosts.bootstrapped
+            is_about_to_serve(f, len(outage.voters))
+            for f in outage.emptied
+            if f.name not in hosts.having(Standing.APART)
         ),
     )
 
@@ -371,7 +393,7 @@ def _add_moves(found: Diagnosis, hosts: Hosts) -> Diagnosis:
 
 def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
     """Add the members that were removed earlier, and the writes that are lost with an earlier survivor."""
-    stale = hosts.having(HostState.STALE)
+    stale = hosts.stale
     losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
     found = replace(
         found,
@@ -393,7 +415,7 @@ def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
     pending += [f"Learner {member.hex_id} has to be removed." for member in dropped]
     pending += addresses.pending_updates(quorum)
     pending += pending_client_work(hosts.inventory, hosts.survey, listed, whole=is_complete)
-    stale = hosts.having(HostState.STALE)
+    stale = hosts.stale
     pending += [f"{f.name}: It has to be fenced." for f in stale if not f.fenced and f.name not in joiners]
     if is_complete:
         forced = [facts for facts in hosts.reached if facts.has_removable_force_marker]

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data
 from requorum.diagnosis.restore.records import find_superseded
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
-from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, HostState, MemberState, Outage, Quorum
+from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum
 from requorum.diagnosis.verdict.unreachable import addresses_of_member, describe_listeners
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
 from requorum.diagnosis.wording import Routine, as_sentence, member_name, member_names, names_of
@@ -23,6 +24,7 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
     found += [f"{f.name}: {as_sentence(text)}" for f in healthy for text in f.v2.differences(f.api.members)]
     found += [str(problem) for f in healthy for problem in check_data_directory(f)]
     found += [describe_unstarted(one.member) for one in quorum.having(MemberState.NEVER_STARTED)]
+    found += quorum.hosts.disagreement.evidence if quorum.hosts.disagreement else ()
     if not quorum.is_written:
         found.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
     return tuple(found)
@@ -48,12 +50,8 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
     subject = name if voter.host in ("", name) else f"{name} on {voter.host}"
     if voter.member in outage.unstarted:
         subject += " (added, no start recorded)"
-    if voter.host in outage.hosts.bootstrapped and facts is not None:
-        return f"{subject}: Its data is gone, and it has bootstrapped another cluster. etcd is {facts.unit.state}."
-    if facts is not None and facts.is_discarded:
-        return f"{subject}: Its data belongs to another history. etcd is {facts.unit.state}."
-    if voter.host in outage.hosts.rejoined:
-        return f"{subject}: Its own data is gone. It has only what it has received since it rejoined."
+    if facts and (found := outage.hosts.assessments[facts.name]).standing in (Standing.APART, Standing.REJOINED):
+        return f"{subject}: {found.reason} etcd is {facts.unit.state}."
     if voter.state is MemberState.LOST:
         return f"{subject}: The host is {'unreachable' if voter.host else 'not in the inventory'} and declared lost."
     if facts is None:
@@ -76,7 +74,7 @@ def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
     return tuple(
         f"{facts.name}: {causes.get(facts.name, 'Its member was removed')}, according to {hosts.removed_by[facts.name]}. "
         f"{_describe_stale_data(facts)} It must be fenced before anything else."
-        for facts in hosts.having(HostState.STALE)
+        for facts in hosts.stale
     )
 
 

@@ -1,15 +1,18 @@
 """Classify each host and each member once. The rules and the verdict build on these values.
 
-`classify` gives every host of the inventory a `HostState`. The members of the list that counts then get a
+`classify` gives every host of the inventory an `Assessment`. The members of the list that counts then get a
 `MemberState`: from `classify_quorum` if a member is healthy, otherwise from `classify_outage`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from requorum.diagnosis.assessment.hosts import REQUESTED, Assessment, Standing, assess_hosts
+from requorum.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
+from requorum.diagnosis.assessment.versions import Disagreement, find_disagreement
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
 from requorum.diagnosis.preflight.stopped import check_running, is_to_start
@@ -23,7 +26,6 @@ from requorum.diagnosis.verdict.lineage import (
     own_id,
     unfinished_join_rollback,
 )
-from requorum.diagnosis.verdict.replacement import Replacement, find_replacements
 from requorum.diagnosis.verdict.survivor import Candidate, candidates
 from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, reached_hosts
 from requorum.diagnosis.verdict.unstarted import (
@@ -35,19 +37,6 @@ from requorum.diagnosis.verdict.unstarted import (
 from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
-
-
-class HostState(Enum):
-    """What the survey found on a host."""
-
-    HEALTHY = auto()
-    """Its member responds to a linearizable read."""
-    DOWN = auto()
-    """It was reached, but no member responds there."""
-    STALE = auto()
-    """Its member was removed from the cluster, and its old data is still there. It counts for no verdict."""
-    UNREACHABLE = auto()
-    """It could not be surveyed."""
 
 
 class MemberState(Enum):
@@ -66,7 +55,7 @@ class MemberState(Enum):
     DAMAGED = auto()
     """Its data cannot be read and may have the only copy of a write. The operator has not declared it lost."""
     REPLACED = auto()
-    """It has data, and may even be healthy, but it is removed and its host joins again (see `replacement`)."""
+    """It has data, and may even be healthy, but it is removed and its host joins again."""
     NO_USABLE_DATA = auto()
     """Its host was reached, but the member cannot continue with what is there."""
     LOST = auto()
@@ -93,7 +82,7 @@ class Hosts:
 
     inventory: Inventory
     survey: Survey
-    states: Mapping[str, HostState]
+    assessments: Mapping[str, Assessment]
     removed_by: Mapping[str, str]
     """For each stale host, a host whose cluster has removed its member."""
     lost_survivors: Mapping[str, LostSurvivor]
@@ -102,16 +91,28 @@ class Hosts:
     """The hosts that are not stale and whose data is readable and was ever written to, best first."""
     join_rollback: JoinRollback | None
     """A rollback of a join that an earlier run began and did not finish."""
-    bootstrapped: frozenset[str] = frozenset()
-    """The hosts that count as emptied, although they have bootstrapped another cluster since."""
-    rejoined: frozenset[str] = frozenset()
-    """The hosts that count as emptied, although they have rejoined under their old IDs since."""
-    replaced: Mapping[str, Replacement] = field(default_factory=dict)
-    """The members that have data and are replaced all the same, by host."""
+    disagreement: Disagreement | None
+    """What is done about healthy members that differ."""
+    means: Means
 
-    def having(self, *states: HostState) -> list[HostFacts]:
-        """Return the facts of the reached hosts that are in one of these states."""
-        return [facts for facts in self.reached if self.states[facts.name] in states]
+    def having(self, standing: Standing) -> dict[str, Assessment]:
+        """Return the assessments with this standing, by host."""
+        return {name: one for name, one in self.assessments.items() if one.standing is standing}
+
+    @property
+    def replaced(self) -> dict[str, Assessment]:
+        """The members that have data and are replaced all the same, by host."""
+        return self.having(Standing.FAULTY)
+
+    @property
+    def rejoined(self) -> dict[str, Assessment]:
+        """The hosts that count as emptied, although they have rejoined under their old IDs since."""
+        return self.having(Standing.REJOINED)
+
+    @property
+    def stale(self) -> list[HostFacts]:
+        """The hosts whose member was removed, and whose old data is still there. They count for no verdict."""
+        return [facts for facts in self.reached if facts.name in self.removed_by]
 
     @property
     def reached(self) -> list[HostFacts]:
@@ -121,12 +122,12 @@ class Hosts:
     @property
     def current(self) -> list[HostFacts]:
         """The reached hosts that are not stale."""
-        return self.having(HostState.HEALTHY, HostState.DOWN)
+        return [facts for facts in self.reached if facts.name not in self.removed_by]
 
     @property
     def healthy(self) -> list[HostFacts]:
         """The hosts that are not stale and whose member responds to a linearizable read."""
-        return self.having(HostState.HEALTHY)
+        return [facts for facts in self.current if facts.api.is_healthy]
 
     @property
     def staying(self) -> list[HostFacts]:
@@ -150,7 +151,7 @@ class Quorum:
     has_marker: bool
     """A reached host has the marker of an unfinished recovery."""
     out_of_space: tuple[str, ...]
-    """The hosts that report a NOSPACE alarm, unless a resumed recovery is going to clear it."""
+    """The hosts that report a NOSPACE alarm, unless the run is going to clear it."""
 
     def having(self, *states: MemberState) -> list[ClassifiedMember]:
         """Return the members that are in one of these states."""
@@ -249,30 +250,34 @@ def has_damaged_data(facts: HostFacts, inventory: Inventory) -> bool:
     return facts.data is not None and bool(facts.data.error) and not inventory.host(facts.name).lost
 
 
-def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] = ()) -> Hosts:
-    """Classify the etcd hosts of the inventory. For `bootstrapped`, see `Hosts`."""
+def classify(
+    inventory: Inventory, survey: Survey, means: Means = NO_MEANS, discarded: Iterable[Assessment] = ()
+) -> Hosts:
+    """Classify the hosts of one history. Those that are `discarded` must have no data in the survey."""
     reached = reached_hosts(survey)
     removed_by = find_stale_members(reached)
     current = [facts for facts in reached if facts.name not in removed_by]
-    states = dict.fromkeys(survey, HostState.UNREACHABLE)
-    states |= {f.name: HostState.HEALTHY if f.api.is_healthy else HostState.DOWN for f in current}
-    states |= dict.fromkeys(removed_by, HostState.STALE)
     unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
     ranked = [c for c in candidates(current, keep_tail=inventory.etcd.keep_tail) if c.name not in unwritten]
-    replaced = {one.host: one for one in find_replacements(inventory, reached, current, ranked)}
+    disagreement, rejected = None, {}
+    if REPLACE in means.repairs:
+        disagreement = find_disagreement(inventory, current)
+        rejected = {f.name: REQUESTED for f in current if inventory.host(f.name).replace and f.api.is_healthy}
+        rejected.update(disagreement.rejected if disagreement else {})
+    assessed = {one.host: one for one in (*assess_hosts(inventory, survey, current, ranked, rejected), *discarded)}
     restored = find_restored_cluster(reached)
     since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
     lost_survivors = find_lost_survivors(inventory, survey, current)
     return Hosts(
         inventory=inventory,
         survey=survey,
-        states=states,
+        assessments=assessed,
         removed_by=removed_by,
         lost_survivors={name: lost for name, lost in lost_survivors.items() if lost.recovery >= since},
-        candidates=tuple(replace(c, fault=replaced[c.name].reason) if c.name in replaced else c for c in ranked),
-        replaced=replaced,
+        candidates=tuple(replace(c, fault=assessed[c.name].reason) for c in ranked),
         join_rollback=unfinished_join_rollback(current),
-        bootstrapped=frozenset(bootstrapped),
+        disagreement=disagreement,
+        means=means,
     )
 
 
@@ -294,9 +299,9 @@ def classify_quorum(hosts: Hosts) -> Quorum:
         # A host that still has a removed member's data may already be listed as a new member.
         if host in hosts.replaced and own_id(facts) in (None, member.id):
             return MemberState.REPLACED
-        if hosts.states[host] is HostState.HEALTHY:
+        if facts in hosts.healthy:
             return MemberState.HEALTHY
-        if not member.client_urls and not facts.is_discarded:
+        if not member.client_urls and host not in hosts.having(Standing.APART):
             return MemberState.JOINING
         if can_follow(facts, member, listed, written=is_written):
             has_fault = is_repair and (is_to_start(facts) or check_running([facts], hosts.current))
@@ -309,7 +314,7 @@ def classify_quorum(hosts: Hosts) -> Quorum:
 
     located = [_locate(member, inventory, survey) for member in listed.members]
     classified = [ClassifiedMember(*found, state_of(*found)) for found in located]
-    clears_alarm = anchor.forced or anchor.needs_verification
+    clears_alarm = FREE_SPACE in hosts.means.repairs or anchor.forced or anchor.needs_verification
     return Quorum(
         hosts=hosts,
         anchor=anchor,

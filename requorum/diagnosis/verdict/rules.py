@@ -13,20 +13,23 @@ from typing import TypeVar
 
 from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
+from requorum.diagnosis.assessment.histories import has_history
+from requorum.diagnosis.assessment.origins import is_blank
+from requorum.diagnosis.assessment.selection import is_loss_accepted
+from requorum.diagnosis.hazards import blockers, deleted_data, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
-from requorum.diagnosis.preflight.capacity import nospace_remedy
+from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.preflight.start_failures import (
     describe_unusable_data,
     hosts_with_alarm,
 )
 from requorum.diagnosis.preflight.stopped import is_stopped, is_to_start
-from requorum.diagnosis.restore.records import find_superseded
 from requorum.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
 from requorum.diagnosis.verdict.restart import can_leave_unreachable, check_failed_member
+from requorum.diagnosis.verdict.survivor import ask_for_salvage
 from requorum.diagnosis.verdict.unreachable import (
     addresses_of_host,
     connection_problems,
@@ -42,17 +45,18 @@ from requorum.diagnosis.wording import (
     RERUN,
     as_sentence,
     command,
-    etcdctl,
     lines,
     member_names,
     names_of,
     rerun_with,
+    restore_command,
     selection,
     set_lost,
 )
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.v2_api import V3_DOWN_ADVICE
+from requorum.parsing import urls
 from requorum.problems import Problem
 
 Subject = TypeVar("Subject")
@@ -97,14 +101,48 @@ def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
     )
 
 
-def member_on_two_hosts(hosts: Hosts) -> list[Problem]:
-    """Refuse if a member would be counted twice."""
-    return cloned_member.find_cloned_members(hosts.current)
+def client_url_shared(hosts: Hosts) -> list[Problem]:
+    """Refuse if hosts advertise the same first client URL, such as that of a load balancer."""
+    by_url: dict[str, list[HostFacts]] = {}
+    for facts in hosts.current:
+        for url in facts.conf.client_urls[:1]:
+            if urls.host_of(url) not in urls.THIS_MACHINE:
+                by_url.setdefault(url, []).append(facts)
+    return [
+        Problem(
+            "shared-client-url",
+            "",
+            f"{names_of(sharing)} advertise the same client URL, {url}. It is not known which member responds there.",
+            lines(
+                f"On {names_of(sharing)}, edit {sharing[0].conf.locate('advertise-client-urls')}.",
+                f"Before {url}, add a URL that leads to that host alone, followed by a comma.",
+                "The host's certificate must be valid for that URL.",
+                f"Do not restart etcd. {RERUN}",
+            ),
+        )
+        for url, sharing in by_url.items()
+        if len(sharing) > 1
+    ]
 
 
 def data_not_read(hosts: Hosts) -> list[Problem]:
     """Refuse if a reached host did not deliver its data."""
     return find_unread_data(hosts.reached)
+
+
+def empty_control_plane(hosts: Hosts) -> list[Problem]:
+    """Refuse if all that is left is a cluster that a kubeadm node has bootstrapped. It lacks kubeadm's own objects."""
+    summary = (
+        "It lost its data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
+        "No reached host is known to have the original data."
+    )
+    remedy = lines(
+        "Do not use this cluster. Bring up a host that has the original data and rerun, or restore a snapshot:",
+        restore_command("SNAPSHOT"),
+    )
+    bare = [f for f in hosts.current if f.on_disk and f.on_disk.is_bare_control_plane and is_blank(f)]
+    found = [Problem("empty-control-plane", f.name, summary, remedy) for f in bare if f.advisor.implies_control_plane]
+    return [*found, *connection_problems(hosts.survey)] if found else []
 
 
 def fenced_by_unknown_recovery(hosts: Hosts) -> list[Problem]:
@@ -118,8 +156,8 @@ def earlier_survivor_lost(hosts: Hosts) -> list[Problem]:
 
 
 def member_lists_differ(hosts: Hosts) -> list[Problem]:
-    """Refuse if the healthy members belong to more than one cluster."""
-    lists = {f.name: f.api.members for f in hosts.healthy if f.api.members is not None}
+    """Refuse if the members of one quorum have different member lists, as they have for a moment during a change."""
+    lists = {f.name: f.api.members for f in hosts.staying if f.api.members is not None}
     if len({(listed.cluster_id, frozenset(m.id for m in listed.members)) for listed in lists.values()}) <= 1:
         return []
     summary = lines(
@@ -127,8 +165,11 @@ def member_lists_differ(hosts: Hosts) -> list[Problem]:
         *(f"{name} reports cluster {one.cluster_id:x}: {member_names(one.members)}." for name, one in lists.items()),
         *(f"{f.name} is at revision {f.api.status.revision}." for f in hosts.healthy if f.api.status is not None),
     )
-    remedy = "Do not continue by hand either. Find out which members your clients write to, and stop the others."
-    return [Problem("member-lists-differ", "", summary, remedy)]
+    ids = {name: {member.id for member in listed.members} for name, listed in lists.items()}
+    kept = ids.get(hosts.inventory.etcd.survivor or "") or max(ids.values(), key=list(ids.values()).count)
+    others = Decisions(replace=tuple(name for name in ids if ids[name] != kept))
+    remedy = f"If somebody is changing the member list, let them finish. Otherwise {rerun_with(others)}."
+    return [Problem("member-lists-differ", "", summary, remedy, others)]
 
 
 # Rules for a cluster with quorum: is it the right cluster?
@@ -136,29 +177,14 @@ def member_lists_differ(hosts: Hosts) -> list[Problem]:
 
 def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
     """Refuse if the operator expects the data on a host that is not in the running cluster."""
-    named = quorum.hosts.inventory.etcd.survivor
-    if not named or named in quorum.member_hosts:
+    inventory, running = quorum.hosts.inventory, Decisions(survivor=quorum.anchor.name)
+    # A host that `--survivor` names has been compared with this cluster, which therefore continues its data.
+    continued = [f.name for f in quorum.hosts.reached if f.name == inventory.decisions.survivor and has_history(f)]
+    if inventory.etcd.survivor in (None, "", *quorum.member_hosts, *continued):
         return []
-    running = Decisions(survivor=quorum.anchor.name)
-    return [
-        Problem(
-            "survivor-not-member",
-            "",
-            f"{selection(quorum.hosts.inventory)}, but that host is not a member of the running cluster.",
-            lines(
-                f"If the running cluster is yours, {rerun_with(running)}.",
-                f"If {named} has your data, stop etcd on the other hosts.",
-            ),
-        )
-    ]
-
-
-def quorum_of_other_cluster(quorum: Quorum) -> list[Problem]:
-    """Refuse if data on a host contradicts the running cluster."""
-    hosts, superseded = quorum.hosts, find_superseded(quorum.hosts.reached)
-    given_up = {*superseded, *(name for name, one in hosts.replaced.items() if one.is_confirmed)}
-    others = [facts for facts in hosts.reached if facts.name not in given_up]
-    return foreign_cluster.foreign_cluster_with_quorum(quorum.anchor, quorum.listed, others, hosts.removed_by)
+    summary = f"{selection(inventory)}, but that host is not a member of the running cluster."
+    remedy = f"If the running cluster is yours, {rerun_with(running)}."
+    return [Problem("survivor-not-member", "", summary, remedy, running)]
 
 
 def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
@@ -166,19 +192,12 @@ def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
     return blockers.other_recovery(quorum.hosts.inventory, quorum.hosts.survey, members=quorum.member_hosts)
 
 
-def corrupt_alarm(quorum: Quorum) -> list[Problem]:
-    """Refuse if etcd itself reports differing data. If NOSPACE is raised too, `nospace_alarm` refuses instead."""
-    reporting = hosts_with_alarm(quorum.hosts.healthy, "CORRUPT")
-    if not reporting or quorum.out_of_space:
-        return []
-    return [
-        Problem(
-            "alarm-corrupt",
-            "",
-            f"The CORRUPT alarm is raised, so members have different data. Reported by {', '.join(reporting)}.",
-            _corrupt_remedy(quorum),
-        )
-    ]
+def members_differ(quorum: Quorum) -> list[Problem]:
+    """Refuse until it is decided whose data is right, if the members differ or etcd reports that they do."""
+    hosts = quorum.hosts
+    if hosts.disagreement:
+        return list(hosts.disagreement.problems)
+    return _corrupt_alarm(hosts, hosts_with_alarm(hosts.healthy, CORRUPT))
 
 
 def nospace_alarm(quorum: Quorum) -> list[Problem]:
@@ -222,13 +241,11 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     if not leaving or len(staying) >= quorum.listed.quorum or (can_shrink and hosts.inventory.etcd.survivor in staying):
         return []
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
-    without = " without `--replace`" if any(host.replace for host in hosts.inventory.etcd.hosts) else ""
-    remedy = f"Add a member, or recover any failed one{without}. Then replace one member at a time."
-    if can_shrink:
-        remedy += (
-            f"\nTo let the cluster shrink until the hosts have rejoined, {rerun_with(Decisions(survivor=staying[0]))}."
-        )
-    return [Problem("quorum-depends-on-replaced-member", "", summary, remedy)]
+    shrink = Decisions(survivor=staying[0] if can_shrink else "")
+    remedy = f"To let the cluster shrink until the hosts have rejoined, {rerun_with(shrink)}."
+    if not can_shrink:
+        remedy = "Rerun without `--replace`, so that any failed member recovers. Then replace one member at a time."
+    return [Problem("quorum-depends-on-replaced-member", "", summary, remedy, shrink)]
 
 
 def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
@@ -254,7 +271,7 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
     ]
 
 
-# Rules for a cluster without quorum: is the quorum really gone, and is the data all of one cluster?
+# Rules for a cluster without quorum: is the quorum really gone, and is there data to continue with?
 
 
 def quorum_on_v2_api(hosts: Hosts) -> list[Problem]:
@@ -276,9 +293,26 @@ def other_recovery_unfinished(hosts: Hosts) -> list[Problem]:
     return blockers.other_recovery(hosts.inventory, hosts.survey)
 
 
-def data_of_two_clusters(hosts: Hosts) -> list[Problem]:
-    """Refuse if the data on the hosts does not belong to one history."""
-    return foreign_cluster.foreign_cluster_on_disk(hosts.current)
+def member_list_unknown(hosts: Hosts) -> list[Problem]:
+    """Refuse to force or start members whose data does not show who is a member."""
+    conflicts = {f.name: f.data.membership_conflict for f in hosts.current if f.data and not f.data.error}
+    reasons = [f"The database of {name} {conflict}." for name, conflict in conflicts.items() if conflict]
+    summary = lines(
+        "The member list cannot be determined.",
+        "A database made by `etcdctl snapshot restore` also lists the members from before the restore.",
+        "The WAL no longer reaches back that far, and no file member/snap/*.snap tells them from the current members.",
+        *reasons,
+    )
+    return (
+        [ask_for_salvage("member-list-unknown", summary, hosts.candidates[0])] if reasons and hosts.candidates else []
+    )
+
+
+def corrupt_alarm_on_disk(hosts: Hosts) -> list[Problem]:
+    """Refuse to continue with data that has the CORRUPT alarm, unless the operator has named it."""
+    newest = [candidate.name for candidate in hosts.candidates if not candidate.refusal][:1]
+    reporting = [facts.name for facts in hosts.current if facts.name in newest and has_alarm(facts, CORRUPT)]
+    return [] if hosts.inventory.etcd.survivor else _corrupt_alarm(hosts, reporting)
 
 
 def dropped_voter_may_be_running(hosts: Hosts) -> list[Problem]:
@@ -381,7 +415,7 @@ def uncommitted_voter_may_be_running(outage: Outage) -> list[Problem]:
 
 def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     """Refuse if a voter could have started after the last entry that was read, until the operator accepts that risk."""
-    if outage.hosts.inventory.etcd.accept_loss and outage.hosts.inventory.etcd.survivor:
+    if is_loss_accepted(outage.hosts.inventory):
         return []
     best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
     accepted = Decisions(survivor=outage.hosts.inventory.etcd.survivor or best.name, accept_loss=True)
@@ -438,16 +472,14 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
     }
 
 
-def _corrupt_remedy(quorum: Quorum) -> str:
-    """Return what to do about an alarm that no repair has taken on."""
-    if len(quorum.hosts.healthy) == 1:
-        keep = Decisions(survivor=quorum.anchor.name)
-        return f"There is no other member to compare with. To keep this data and disarm the alarm, {rerun_with(keep)}."
-    return lines(
-        "Find out which members have your data before you restart any of them.",
-        "If NOSPACE is raised too, stop the clients, disarm both alarms, and rerun to compare the members:",
-        etcdctl(quorum.anchor.conf, "alarm disarm"),
-    )
+def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
+    """Return the problem of an alarm that no comparison explains."""
+    if not reporting:
+        return []
+    keep = Decisions(survivor=hosts.inventory.etcd.survivor or reporting[0])
+    summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
+    remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
+    return [Problem("alarm-corrupt", "", summary, remedy, keep)]
 
 
 def _damaged_data_problem(facts: HostFacts) -> Problem:
@@ -464,26 +496,26 @@ def _damaged_data_problem(facts: HostFacts) -> Problem:
     )
 
 
-EVERY_CLUSTER: Sequence[Rule[Hosts]] = (
+BEFORE_ASSESSMENT: Sequence[Rule[Hosts]] = (
     no_host_reached,
     runtime_conflict,
     unsupported_host,
     data_only_in_open_files,  # before any rule whose remedy stops etcd, which would destroy that data
-    member_on_two_hosts,
+    client_url_shared,
     data_not_read,
-    fenced_by_unknown_recovery,
-    earlier_survivor_lost,
 )
-"""Applied first. The first objection makes the verdict UNPROVEN."""
+"""Applied first, to all hosts. The first objection makes the verdict UNPROVEN."""
+
+EVERY_CLUSTER: Sequence[Rule[Hosts]] = (empty_control_plane, fenced_by_unknown_recovery, earlier_survivor_lost)
+"""Applied to the kept history, as all later rules are. The first objection makes the verdict UNPROVEN."""
 
 ONE_QUORUM: Sequence[Rule[Hosts]] = (member_lists_differ,)
 """Applied if a member is healthy, before the members are classified. An objection makes the verdict UNPROVEN."""
 
 WITH_QUORUM: Sequence[Rule[Quorum]] = (
     named_survivor_not_a_member,
-    quorum_of_other_cluster,
     other_recovery_outside_quorum,
-    corrupt_alarm,
+    members_differ,
 )
 """Applied next. The first objection makes the verdict UNPROVEN."""
 
@@ -499,7 +531,8 @@ WITHOUT_QUORUM: Sequence[Rule[Hosts]] = (
     quorum_on_v2_api,
     database_still_written,
     other_recovery_unfinished,
-    data_of_two_clusters,
+    member_list_unknown,
+    corrupt_alarm_on_disk,
     dropped_voter_may_be_running,
     no_usable_data,
 )

@@ -180,9 +180,12 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
     eligible = [c for c in ranked if c.name in intact and not c.refusal]
     refusals = tuple(f"{c.name} cannot be the survivor. {c.refusal}" for c in ranked if c.refusal)
     newest, named = _best(ranked), inventory.etcd.survivor
-    if not eligible:
-        return Choice(refusals, problems=(_no_eligible_survivor(newest),))
-    chosen = _best(eligible) if named is None else next((c for c in eligible if c.name == named), None)
+    wanted = next((c for c in ranked if c.name == named and inventory.decisions.accept_loss), None)
+    if not eligible or (wanted and wanted.extent > _best(eligible).extent):
+        problem = ask_for_salvage("no-eligible-survivor", "The newest data cannot be forced safely.", wanted or newest)
+        return Choice(refusals, problems=(problem,))
+    # A named host that cannot be forced is served as well by a member that has all of its data.
+    chosen = next((c for c in eligible if c.name == named), _best(eligible) if named is None or wanted else None)
     if chosen is None:
         best = Decisions(survivor=_best(eligible).name)
         problem = Problem(
@@ -224,18 +227,15 @@ def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
     return is_next and chosen.committed_by_cluster == index and other.revision <= chosen.revision
 
 
-def _no_eligible_survivor(newest: Candidate) -> Problem:
-    """Return the problem that no member can be forced. A learner or removed member may still beat the last snapshot."""
-    return Problem(
-        "no-eligible-survivor",
-        "",
-        "No member can be forced safely.",
-        lines(
-            f"{newest.name} may have the newest data (revision {newest.revision}). Leave its data as it is.",
-            "Restore the cluster from a snapshot if you have one at a higher revision. Otherwise salvage that data:",
-            salvage_command(),
-        ),
+def ask_for_salvage(code: str, summary: str, newest: Candidate) -> Problem:
+    """Return the problem that only a salvage can keep this data. A learner or removed member may still beat a snapshot."""
+    flags = Decisions(survivor=newest.name, accept_loss=True)
+    remedy = lines(
+        f"{newest.name} may have the newest data (revision {newest.revision}). Leave its data as it is.",
+        "Restore the cluster from a snapshot if you have one at a higher revision.",
+        f"To salvage that data instead, {rerun_with(flags)}.",
     )
+    return Problem(code, "", summary, remedy, flags)
 
 
 def _survivor_behind(

@@ -10,7 +10,7 @@ import heapq
 from collections.abc import Mapping
 from contextlib import suppress
 
-from requorum.diagnosis.hazards.histories import KEYS_SHOWN, Shortfall, ends_before_force
+from requorum.diagnosis.assessment.means import Shortfall
 from requorum.engine.bump import has_v2_data
 from requorum.engine.comparisons.hashes import COMPACTED, page_bounds
 from requorum.engine.comparisons.keys import served_keys
@@ -25,6 +25,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from requorum.remote import Remote
 
+_KEYS_SHOWN = 5
 _NAME_BYTES = 120
 _ATTEMPTS = 5
 
@@ -55,8 +56,6 @@ class HistoryComparison:
         return self._found[pair]
 
     def _shortfall(self, survivor: HostFacts, other: HostFacts) -> Shortfall:
-        if ends_before_force(other, survivor):
-            return Shortfall()
         try:
             return self._compare(survivor, other)
         except (DataError, UnexpectedOutputError) as error:
@@ -69,12 +68,16 @@ class HistoryComparison:
             raise DataError("the surveyed revision has been compacted since")
         differing = {key for key in theirs.differing(now) if not key.startswith(PROBE.encode())}
         has_common_key, doubt = not theirs.values.items().isdisjoint(now.values.items()), ""
+        if theirs.revision <= 1:  # It has never had a key.
+            differing = set()
         if differing and theirs.revision < now.revision:
             if then := self._keys(survivor, theirs.revision):
                 differing &= theirs.differing(then)
             else:
                 doubt = f"{survivor.name} has compacted revision {theirs.revision}, so its later writes count too."
-        first = heapq.nsmallest(KEYS_SHOWN, differing, key=lambda key: (key not in theirs.values, key))
+        if not has_common_key:  # It has not deleted the survivor's keys, but has never had them.
+            differing = differing & theirs.values.keys() or differing
+        first = heapq.nsmallest(_KEYS_SHOWN, differing, key=lambda key: (key not in theirs.values, key))
         names = tuple(repr(key[:_NAME_BYTES])[2:-1] for key in first)
         return Shortfall(len(differing), names, doubt or self._other_data(survivor, other), has_common_key)
 

@@ -12,27 +12,21 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import combinations
 
-from requorum.diagnosis.hazards.histories import find_histories
-from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
-from requorum.engine.survey.member_data import SEGMENTS, fetched_store, read_data, read_settled
+from requorum.diagnosis.assessment.histories import find_contenders, group_by_history
+from requorum.diagnosis.assessment.origins import is_founder, is_restored
+from requorum.engine.survey.member_data import SEGMENTS, read_data, read_settled
 from requorum.etcd.storage.backend import Db, DbMember, read_record
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
-from requorum.facts.shell import CTL
 from requorum.remote import Remote, RemoteError, harmless
-
-_COUNT_KEYS = harmless(
-    f"{CTL}listed=$(PATIENCE=25s ctl get '' --prefix --keys-only --limit=1 -w json) || exit\n"
-    """[[ $listed =~ \\"count\\":([0-9]+) ]] && echo "${BASH_REMATCH[1]}" || echo 0"""
-)
 
 
 def read_histories(
     remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
 ) -> dict[str, HostFacts]:
-    """Return the facts with `live_data`, `unrelated_to` and `key_count` filled in where they are needed.
+    """Return the facts with `live_data` and `unrelated_to` filled in where they are needed.
 
     Args:
         remotes: The connections, by host.
@@ -43,8 +37,8 @@ def read_histories(
     healthy = [facts for facts in found.values() if facts.api.is_healthy]
     if healthy and _is_in_doubt(list(found.values())):
         with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
-            has_founder = any(facts.data is not None and is_founder(facts.data) for facts in found.values())
-            is_split = len(find_histories(list(found.values()))) > 1
+            has_founder = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in found.values())
+            is_split = len(group_by_history(find_contenders(list(found.values())))) > 1
             if (
                 is_split
                 or has_founder
@@ -56,9 +50,7 @@ def read_histories(
                 found |= {f.name: replace(f, live_data=data) for f, data in zip(healthy, live, strict=True)}
                 unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
                 found |= {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
-    hosts = list(found.values())
-    others = {other.name: other for facts in hosts for other in bootstrapped_since(facts, hosts)}
-    return found | {name: replace(f, key_count=_count_keys(remotes[name], f)) for name, f in others.items()}
+    return found
 
 
 def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:
@@ -102,8 +94,9 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
     ]
     pairs = combinations([api.status for api in healthy if api.status is not None], 2)
     return (
-        any(facts.data is not None and facts.data.has_wal and not facts.data.error for facts in reached)
+        any(facts.data is not None and not facts.data.empty for facts in reached)
         or len(lists) > 1
+        or len({api.status.member_id for api in healthy if api.status}) < len(healthy)
         or any(count == 1 or count > len(healthy) for count in voters)
         or any(abs(a.revision - b.revision) > abs(a.raft_index - b.raft_index) for a, b in pairs)
     )
@@ -117,19 +110,6 @@ def _has_short_wal(remote: Remote, facts: HostFacts) -> bool:
         return False
     sequence = [name.partition("-")[0] for name in listed if name.endswith(".wal")]
     return "0" * 16 in sequence and len(sequence) <= SEGMENTS
-
-
-def _count_keys(remote: Remote, facts: HostFacts) -> int | None:
-    """Return the number of v3 keys, from the member or else from its database; None if it cannot be read."""
-    try:
-        if facts.api.is_healthy:
-            return int(remote.run(_COUNT_KEYS, seconds=30).stdout)
-        if facts.data is not None and facts.data.unwritten:
-            return 0
-        with fetched_store(remote, f"{facts.conf.snap_dir}/db") as store:
-            return store.key_count
-    except (RemoteError, DataError, ValueError):
-        return None
 
 
 def have_common_record(copy: tuple[Remote, str], revision: int, other: tuple[Remote, str]) -> bool | None:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from textwrap import indent
 
-from requorum.diagnosis.hazards.other_cluster import find_other_cluster
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import Routine
 from requorum.engine.run import Run
@@ -119,8 +118,6 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
 def members_table(run: Run) -> str:
     """Return a table with one row per host of the inventory. A dash stands for a value that was not read."""
     rows = [("host", "reachable", "etcd state", "data", "last index")]
-    other = find_other_cluster(run.inventory, run.survey)
-    bootstrapped = {facts.name for facts in other.hosts} if other else set()
     for name, facts in run.all_hosts.items():
         if isinstance(facts, UnreachableHost):
             reachable = "SSH error" if facts.alive and not facts.jump else "no"
@@ -130,7 +127,7 @@ def members_table(run: Run) -> str:
             is_stale = name in diagnosis.stale_members
             state, data = _etcd_state(facts), _data_state(facts, is_stale)
             is_bare = facts.on_disk is not None and facts.on_disk.is_bare_control_plane
-            if name in diagnosis.other_cluster or is_bare or (name in bootstrapped and facts.api.is_healthy):
+            if name in diagnosis.other_cluster or is_bare:
                 state, data = "serving" if facts.api.is_healthy else state, "other cluster"
             rows.append((name, "yes", state, data, _last_index(facts)))
         else:

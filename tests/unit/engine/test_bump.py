@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from requorum.diagnosis.hazards.divergence import find_divergence
 
 from requorum import operations
 from requorum.diagnosis.bump import describe_second_cluster
-from requorum.diagnosis.hazards.divergence import find_divergence
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.restore.preflight import _highest_revision
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.histories import ends_before_force, find_histories
+from requorum.diagnosis.assessment.histories import find_contenders, group_by_history, is_contained
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.run import Run
@@ -22,6 +22,7 @@ from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
 from requorum.procedures.histories import HistoryRepair
+from requorum.procedures.registry import means_of
 from tests.unit.builders import data, healthy, inventory, members, name, names, node, recovery_marker, stopped, survey
 
 States = dict[int, dict[bytes, bytes]]
@@ -50,7 +51,7 @@ def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
         monkeypatch.setattr(HistoryComparison, "_other_data", lambda *_: "")
         given, hosts = inventory(2, survivor=survivor, accept_loss=accept), survey(forced(0), other)
         repair = HistoryRepair(Run("recovery", given, tmp_path, "r1", "ada@desk", 1, (), hosts))
-        return repair.diagnose(diagnose(given, repair.disregard(hosts)))
+        return repair.diagnose(diagnose(given, hosts, means=means_of(repair.run)))
 
     return run
 
@@ -64,25 +65,25 @@ def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
         ([healthy(0), healthy(1), stopped(2, data(2, cluster=7))], [(0, 1), (2,)]),
         ([healthy(0), healthy(1), stopped(2)], [(0, 1, 2)]),
         ([healthy(0, members(0, 1)), stopped(2)], [(0, 2)]),  # removed by a quorum
-        ([healthy(0), stopped(2, unreadable("torn"))], [(0,)]),
+        ([healthy(0), stopped(2, unreadable("torn"))], [(0, 2)]),
         ([replace(forced(0), forced_by=recovery_marker()), stopped(1)], [(0,)]),
     ],
 )
 def test_hosts_are_grouped(hosts: list[HostFacts], groups: list[tuple[int, ...]]) -> None:
-    assert [one.names for one in find_histories(hosts)] == [names(*group) for group in groups]
+    assert [one.names for one in group_by_history(find_contenders(hosts))] == [names(*group) for group in groups]
 
 
 def test_wal_shows_that_nothing_is_lost_only_if_it_ends_before_the_forced_start() -> None:
-    assert ends_before_force(stopped(1), forced(0, at=101))
-    assert not ends_before_force(stopped(1), forced(0, at=100))
-    assert not ends_before_force(healthy(1), forced(0, at=101))
+    assert is_contained(stopped(1), forced(0, at=101))
+    assert not is_contained(stopped(1), forced(0, at=100))
+    assert not is_contained(healthy(1), forced(0, at=101))
 
 
 def test_entry_that_a_recovery_appended_does_not_stand_for_a_write_of_the_old_member() -> None:
     survivor = forced(0, at=101)
     assert survivor.on_disk is not None
     survivor = replace(survivor, data=replace(survivor.on_disk, own_entries=frozenset({100})))
-    assert not ends_before_force(stopped(1), survivor)
+    assert not is_contained(stopped(1), survivor)
 
 
 def test_stopped_ancestor_needs_no_decision(decide: Decide) -> None:

@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.hazards.other_cluster import find_other_cluster, without_other_cluster
+from requorum.diagnosis.assessment.hosts import without_given_up
+from requorum.diagnosis.assessment.origins import has_bootstrapped_since
 from requorum.diagnosis.rollback import member_lines, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
@@ -62,7 +63,7 @@ def serving(n: int, on_disk: DataDir) -> HostFacts:
     facts = healthy(n, members(*(m.id - node(0) for m in on_disk.members)), leader=n, cluster=on_disk.cluster_id)
     assert facts.api.status is not None
     status = replace(facts.api.status, revision=on_disk.revision, raft_index=on_disk.commit)
-    return replace(facts, api=replace(facts.api, status=status), live_data=on_disk, key_count=2)
+    return replace(facts, api=replace(facts.api, status=status), live_data=on_disk)
 
 
 def others(revision: int = 3) -> list[HostFacts]:
@@ -159,7 +160,7 @@ def test_lines_left_in_the_inventory_never_discard_the_original() -> None:
     ],
 )
 def test_other_data_is_not_taken_for_such_a_cluster(on_disk: DataDir) -> None:
-    assert find_other_cluster(ACCEPTING, survey(stopped(0, old(0)), stopped(1, on_disk))) is None
+    assert not has_bootstrapped_since(stopped(1, on_disk), stopped(0, old(0)))
 
 
 def test_unrelated_cluster_in_the_inventory_is_not_discarded() -> None:
@@ -169,7 +170,7 @@ def test_unrelated_cluster_in_the_inventory_is_not_discarded() -> None:
 
 def test_long_wal_needs_a_differing_record() -> None:
     long = stopped(0, replace(old(0), samples={64: (2, 1)}))
-    assert find_other_cluster(ACCEPTING, survey(long, *others())) is None
+    assert not has_bootstrapped_since(others()[0], long)
     unrelated = [replace(facts, unrelated_to=frozenset(names(0))) for facts in others()]
     assert diagnose(ACCEPTING, survey(long, *unrelated)).other_cluster == names(1, 2)
     assert diagnose(ACCEPTING, survey(long, *others(revision=1))).other_cluster == names(1, 2)
@@ -179,4 +180,4 @@ def test_abort_does_not_take_a_cluster_of_one_for_a_forced_start() -> None:
     survivor = stopped(0, old(0))
     marker = marker_for(survivor, replace(recovery_marker(), members=member_lines(survivor)))
     hosts = survey(replace(survivor, marker=marker), emptied(1), serving(2, new(2, [2])))
-    assert plan_rollback(ACCEPTING, without_other_cluster(ACCEPTING, hosts)).problems == ()
+    assert plan_rollback(ACCEPTING, without_given_up(ACCEPTING, hosts)).problems == ()

@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.disagreement import DIFFERS, NOT_COMPARED, find_disagreement
+from requorum.diagnosis.assessment.hosts import CRASHES
+from requorum.diagnosis.assessment.means import REPLACE
+from requorum.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.replacement import CRASHES, REPAIR_NAME
 from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.facts.agreement import Agreement
@@ -18,6 +19,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
+from requorum.procedures.registry import means_of
 from requorum.procedures.replace import ReplaceMembers
 from tests.unit.builders import (
     data,
@@ -114,9 +116,7 @@ def test_a_stopped_member_is_replaced_on_request() -> None:
 
 @pytest.mark.parametrize(("recorded", "removed"), [(2, members(2)), (7, ())], ids=["old member", "new member"])
 def test_the_marker_remembers_the_member_and_not_the_host(recorded: int, removed: object) -> None:
-    marker = replace(
-        recovery_marker(), repairs=(RepairWork(REPAIR_NAME, names(2), ((f"{node(recorded):x}", CRASHES),)),)
-    )
+    marker = replace(recovery_marker(), repairs=(RepairWork(REPLACE, names(2), ((f"{node(recorded):x}", CRASHES),)),))
     assert diagnose(inventory(), survey(healthy(0, marker=marker), healthy(1), stopped(2))).removals == removed
 
 
@@ -171,7 +171,7 @@ def repaired(decided: Inventory, *hosts: HostFacts) -> Diagnosis:
     run = Run("plan", decided, Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
     run.survey, repair = survey(*(replace(facts, may_start=True) for facts in hosts)), ReplaceMembers(run)
     run.adopt_recovery()
-    found = repair.diagnose(diagnose(decided, repair.disregard(run.survey)))
+    found = repair.diagnose(diagnose(decided, run.survey, means=means_of(run)))
     return found.refused(repair.obstacles(found))
 
 

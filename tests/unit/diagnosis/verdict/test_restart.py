@@ -13,7 +13,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, RepairWork
-from requorum.procedures.registry import uncorrected
+from requorum.procedures.registry import means_of, uncorrected
 from requorum.procedures.start import StartRepair
 from tests.unit.builders import (
     conf,
@@ -37,7 +37,7 @@ def run_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> 
     run = Run("plan", inventory(len(hosts), lost=lost), Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
     run.survey, repair = survey(*hosts), StartRepair(run)
     run.adopt_recovery()
-    run.diagnosis = repair.diagnose(diagnose(run.inventory, repair.disregard(run.survey)))
+    run.diagnosis = repair.diagnose(diagnose(run.inventory, run.survey, means=means_of(run)))
     return run
 
 

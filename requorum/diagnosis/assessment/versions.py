@@ -7,14 +7,14 @@ writes that the kept ones lack is replaced only if the loss is accepted, and so 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.diagnosis.assessment.means import REPLACE, recorded_details
+from requorum.diagnosis.assessment.origins import revision_of
+from requorum.diagnosis.preflight.capacity import CORRUPT
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.diagnosis.verdict.replacement import recorded_reasons
-from requorum.diagnosis.wording import command, lines, rerun_with
+from requorum.diagnosis.wording import lines, rerun_with
 from requorum.facts.agreement import Agreement
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
@@ -38,10 +38,11 @@ class Disagreement:
 
 
 def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Disagreement | None:
-    """Return the decision; None if there is nothing to repair, or if the members could not be compared."""
+    """Return the decision; None if there is nothing to repair, or if nothing vouches for any member."""
     healthy = [facts for facts in reached if facts.api.is_healthy]
-    groups, has_alarm = _groups(inventory, healthy), bool(hosts_with_alarm(healthy, CORRUPT))
-    if len(groups) < (1 if has_alarm else 2) or (has_alarm and hosts_with_alarm(healthy, NOSPACE)):
+    has_alarm = bool(hosts_with_alarm(healthy, CORRUPT))
+    groups = _groups(healthy) or (_uncompared(inventory, healthy) if has_alarm else [])
+    if len(groups) < (1 if has_alarm else 2):
         return None
     hosts, named = tuple(facts.name for facts in healthy), inventory.etcd.survivor
     evidence = (*["The CORRUPT alarm is raised."] * has_alarm, *_describe(groups))
@@ -59,13 +60,18 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
     return Disagreement(hosts, evidence, rejected, (_may_lose(kept, richer),) if is_undecided else ())
 
 
-def _groups(inventory: Inventory, healthy: Sequence[HostFacts]) -> list[Agreement]:
-    """Return the groups, largest first. Nothing vouches for a single member, unless the operator has chosen it."""
-    if len(healthy) == 1 and (status := healthy[0].api.status):
-        is_chosen = inventory.etcd.survivor == healthy[0].name or recorded_reasons(healthy)
-        return [Agreement((healthy[0].name,), status.revision)] if is_chosen else []
-    groups = {facts.agreement for facts in healthy if facts.agreement}
+def _groups(healthy: Sequence[HostFacts]) -> list[Agreement]:
+    """Return the members that have the same data, the largest group first."""
+    found = {facts.agreement for facts in healthy if facts.agreement}
+    groups = [replace(one, hosts=tuple(f.name for f in healthy if f.agreement == one)) for one in found]
     return sorted(groups, key=lambda group: (-len(group.hosts), group.hosts))
+
+
+def _uncompared(inventory: Inventory, healthy: Sequence[HostFacts]) -> list[Agreement]:
+    """Return a group for each member. Nothing vouches for any of them, unless the operator has chosen one."""
+    names = frozenset(facts.name for facts in healthy)
+    is_chosen = inventory.etcd.survivor in names or (len(names) == 1 and recorded_details(healthy, REPLACE))
+    return [Agreement((f.name,), revision_of(f), names - {f.name}) for f in healthy] if is_chosen else []
 
 
 def _describe(groups: Sequence[Agreement]) -> list[str]:
@@ -81,8 +87,8 @@ def _describe(groups: Sequence[Agreement]) -> list[str]:
 
 
 def _no_majority(groups: Sequence[Agreement]) -> Problem:
-    """Return the refusal, with one command for each version of the data. None of them is recommended."""
-    hosts = [group.hosts[0] for group in groups]
+    """Return the refusal, with the flags for each version of the data. Its command keeps the one that lacks the least."""
+    hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
     choices = [Decisions(survivor=name, accept_loss=any(name in one.ahead_of for one in groups)) for name in hosts]
     return Problem(
         "members-differ",
@@ -90,10 +96,10 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
         "No majority of the members has the same data, so Requorum cannot tell which data is right.",
         lines(
             f"Read the differing keys on {', '.join(hosts)}, and choose the host whose data is right.",
-            "Then rerun with `--survivor HOST`. The members that differ from it are backed up and replaced.",
-            "Run one of these commands:",
-            *(command(invocation.command("recovery", adding=choice)) for choice in choices),
+            *(f"To keep the data of {choice.survivor}, {rerun_with(choice)}." for choice in choices),
+            "The members that differ from it are backed up and replaced.",
         ),
+        min(choices, key=lambda choice: choice.accept_loss),
     )
 
 

@@ -9,22 +9,19 @@ keeps every write that this quorum has acknowledged.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from requorum.diagnosis.assessment.histories import History
+from requorum.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.diagnosis.assessment.selection import Selection
 from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.verdict.lineage import first_difference, is_half_forced
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, names_of
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.api import Api
 from requorum.facts.host import HostFacts
-from requorum.facts.v2_api import NOT_QUERIED
 from requorum.inventory import Inventory
-
-NO_RESPONSE = Api(None, None, linear=False, error="")
-NO_DATA = DataDir(None, None, "", unwritten=True)
 
 
 @dataclass(frozen=True)
@@ -61,16 +58,15 @@ class RejoinedVoters:
         is_wanted = inventory.etcd.bump_revision is not False
         return self.survivor.own_marker is not None or (is_wanted and can_bump(self.survivor))
 
-    def disregarded_in(self, survey: Survey) -> Survey:
-        """Return the survey as it would be if these hosts had stayed empty."""
-        return as_if_empty(survey, self.hosts, [self.survivor])
+    @property
+    def selection(self) -> Selection:
+        """The selection that keeps only the survivor's data."""
+        return Selection(History((self.survivor,)), settled=self.hosts)
 
-
-def as_if_empty(survey: Survey, hosts: Sequence[HostFacts], dependent: Sequence[HostFacts]) -> Survey:
-    """Return the survey in which `hosts` have no data, and the members that had a quorum only with them do not respond."""
-    emptied = {f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None) for f in hosts}
-    alone = {f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=f.on_disk) for f in dependent}
-    return {**survey, **emptied, **alone}
+    def assess(self) -> list[Assessment]:
+        """Assess the rejoined hosts."""
+        reason = "Its own data is gone. It has only what it has received since it rejoined."
+        return [Assessment(facts.name, Standing.REJOINED, reason=reason) for facts in self.hosts]
 
 
 def find_rejoined_voters(survey: Survey) -> RejoinedVoters | None:

@@ -1,0 +1,1 @@
+"""Decide whose data is kept, and what each host has compared with that data."""

@@ -1,0 +1,225 @@
+"""Assess each host against the kept data. The plan follows from these assessments.
+
+Invariant: data that could not be read is replaced without a decision only if the other members are known to have every
+committed write. The WAL of a faulty member still counts when the survivor is chosen.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+
+from requorum.diagnosis.assessment.histories import has_history, identity, voter_ids
+from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Means, recorded_details
+from requorum.diagnosis.assessment.origins import is_blank
+from requorum.diagnosis.assessment.selection import Selection, select_history
+from requorum.diagnosis.preflight.stopped import has_failed_start
+from requorum.diagnosis.restore.records import find_superseded
+from requorum.diagnosis.verdict.lineage import first_difference, own_id
+from requorum.diagnosis.verdict.survivor import Candidate
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.wording import as_sentence
+from requorum.etcd.storage.data_dir import Crash, DataDir
+from requorum.facts.api import Api
+from requorum.facts.host import HostFacts
+from requorum.facts.v2_api import NOT_QUERIED
+from requorum.inventory import Inventory
+
+REQUESTED = "It was named with `--replace`."
+CRASHES = "etcd crashes on its data."
+START_FAILED = "Starting it has not helped, and no cause outside etcd was found."
+UNREADABLE = "Its data is damaged."
+GIVEN_UP = "Its data is damaged, and may include writes that the members that stay lack."
+BOOTSTRAPPED = "Its data is gone, and it has bootstrapped another cluster."
+OTHER_HISTORY = "Its data belongs to another history."
+
+NO_RESPONSE = Api(None, None, linear=False, error="")
+NO_DATA = DataDir(None, None, "", unwritten=True)
+
+
+class Standing(Enum):
+    """What a host has, compared with the kept data. Every reached host but the first kind gets a new member."""
+
+    OWN = auto()
+    """The data of its own member of the kept cluster."""
+    EMPTY = auto()
+    """No data that was ever written to."""
+    FAULTY = auto()
+    """The data of a member that cannot continue with it, or is not to."""
+    STALE = auto()
+    """The data of a member that the kept cluster has removed."""
+    APART = auto()
+    """Another history, or a copy of another member's data."""
+    REJOINED = auto()
+    """Only what it has received since it lost its data and rejoined under its old ID."""
+    UNINSPECTED = auto()
+    """Unknown, because it could not be surveyed."""
+
+
+@dataclass(frozen=True)
+class Assessment:
+    """The standing of one host, and why."""
+
+    host: str
+    standing: Standing
+    member: str = ""
+    """What identifies its data in a marker: the member ID in hex or, for another history, its `identity`."""
+    reason: str = ""
+    evidence: str = ""
+    """The error behind the reason. Unlike the reason, it may differ between two surveys."""
+    is_unsafe_to_start: bool = False
+    """An abort must not start it: it could lead a kept member, drop its peers, or serve an empty cluster."""
+
+    def __str__(self) -> str:
+        return f"{self.host} has to be replaced. {self.reason} {self.evidence}".rstrip()
+
+
+def assess_discarded(selection: Selection) -> list[Assessment]:
+    """Assess the hosts outside the kept history."""
+    is_running = selection.kept is not None and any(f.unit.is_running or f.processes for f in selection.kept.hosts)
+
+    def assess(facts: HostFacts) -> Assessment:
+        is_new = facts.name in selection.bootstrapped
+        is_unsafe = bool(selection.exposed) or (bool(facts.unit.forces) and len(voter_ids(facts)) > 1)
+        is_unsafe |= is_new and (is_running or is_blank(facts))
+        reason = BOOTSTRAPPED if is_new else OTHER_HISTORY
+        return Assessment(facts.name, Standing.APART, identity(facts), reason, is_unsafe_to_start=is_unsafe)
+
+    return [assess(facts) for facts in selection.discarded]
+
+
+def as_fenced(survey: Survey, selection: Selection) -> Survey:
+    """Return what the kept cluster has once the other histories are fenced. The plan is made for that cluster."""
+    kept, found, superseded = selection.kept, dict(survey), find_superseded(reached_hosts(survey))
+    for facts in reached_hosts(survey):
+        if facts in selection.discarded:
+            # The original data may still be near a bootstrapped one.
+            near = facts.machine.nearby_data if facts.name in selection.bootstrapped else ()
+            emptied = replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None)
+            found[facts.name] = replace(emptied, machine=replace(facts.machine, nearby_data=near))
+        elif facts in selection.entangled:
+            found[facts.name] = replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=facts.on_disk)
+        elif has_history(facts) or facts.name in superseded:
+            continue
+        elif kept and facts.cluster_id not in (None, kept.best.cluster_id):
+            found[facts.name] = replace(facts, api=NO_RESPONSE, data=NO_DATA)
+    return found
+
+
+def without_given_up(inventory: Inventory, survey: Survey) -> Survey:
+    """Return the survey for an abort, which must not take a discarded history for the result of the forced start.
+
+    The markers of earlier releases do not record a bootstrapped cluster.
+    """
+    reached = reached_hosts(survey)
+    found = select_history(inventory, reached, Means(discarded=recorded_details(reached, HISTORIES)))
+    others = tuple(pair for pair in found.others if pair[0].best.name in found.bootstrapped and not found.problems)
+    return as_fenced(survey, replace(found, others=others))
+
+
+def assess_hosts(
+    inventory: Inventory,
+    survey: Survey,
+    current: Sequence[HostFacts],
+    ranked: Sequence[Candidate],
+    rejected: Mapping[str, str],
+) -> list[Assessment]:
+    """Assess the hosts within one history.
+
+    Args:
+        current: The reached hosts whose members have not been removed.
+        ranked: Their candidates for the survivor.
+        rejected: Why a member is replaced although its own facts show no fault, by host.
+    """
+    recorded = recorded_details(reached_hosts(survey), REPLACE)
+    # The fence may have cut off the log, and a stopped member cannot be compared, so the marker has to remember.
+    begun = {f.name for f in reached_hosts(survey) if _hex_id(f) in recorded and f.name != inventory.etcd.survivor}
+    suspect = {f.name for f in current if (f.data and f.data.crash) or inventory.host(f.name).replace} | begun
+    sound = [candidate for candidate in ranked if candidate.name not in suspect and not candidate.refusal]
+
+    def assess(name: str) -> Assessment:
+        facts = survey[name]
+        if not isinstance(facts, HostFacts):
+            return Assessment(name, Standing.UNINSPECTED)
+        member, data = _hex_id(facts), facts.data
+        if name in begun:
+            return Assessment(name, Standing.FAULTY, member, recorded[member])
+        if facts not in current:
+            return Assessment(name, Standing.STALE, member)
+        if reason := _find_fault(facts, inventory, current, sound, rejected.get(name, "")):
+            said = _describe_crash(data.crash) if data and data.crash else ""
+            error = as_sentence(data.error) if data and data.error else said
+            return Assessment(name, Standing.FAULTY, member, reason, error)
+        return Assessment(name, Standing.OWN if has_history(facts) else Standing.EMPTY, member)
+
+    return [assess(name) for name in survey]
+
+
+def _describe_crash(crash: Crash) -> str:
+    return (
+        f"It cannot start, because {crash.message}." if crash.is_predicted else f"Its last error was: {crash.message}"
+    )
+
+
+def _hex_id(facts: HostFacts) -> str:
+    return f"{member:x}" if (member := own_id(facts)) else ""
+
+
+def _find_fault(
+    facts: HostFacts, inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate], rejection: str
+) -> str:
+    data, host = facts.data, inventory.host(facts.name)
+    healthy = [one for one in current if one.api.is_healthy]
+    if data is None or data.empty or data.unwritten:
+        return rejection
+    if data.error:
+        if host.lost or data.unread or data.busy or facts.machine.data_hidden:
+            return ""
+        is_redundant = _is_in_quorum(facts, data, healthy) if healthy else _is_on_disk(facts, data, current, sound)
+        flags = inventory.decisions
+        is_given_up = flags.accept_loss and flags.survivor in (*(f.name for f in healthy), *(c.name for c in sound))
+        return UNREADABLE if is_redundant else GIVEN_UP if is_given_up else ""
+    # If peers contradict the newest data, it is they who may be wrong.
+    if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):
+        return CRASHES
+    if healthy and has_failed_start(facts, current):
+        return START_FAILED
+    return REQUESTED if host.replace else rejection
+
+
+def _is_in_quorum(facts: HostFacts, data: DataDir, healthy: Sequence[HostFacts]) -> bool:
+    """Return whether the member has taken part in the running cluster, and no readable part of its data is ahead.
+
+    A cluster that emptied hosts have bootstrapped lists the member too, but has never learned its client URLs.
+    """
+    status = max((f.api.status for f in healthy if f.api.status), key=lambda one: one.raft_index, default=None)
+    listed = healthy[0].api.members
+    member = listed.of(facts.conf.peer_urls) if listed else None
+    if status is None or member is None or not member.client_urls or (status.revision <= 1 and data.db is None):
+        return False
+    return _is_within(data, status.revision, (status.raft_term, status.raft_index))
+
+
+def _is_on_disk(facts: HostFacts, data: DataDir, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> bool:
+    """Return whether the sound members have every write of damaged data: they are a quorum, or have its whole WAL."""
+    if not sound:
+        return False
+    best = sound[0]
+    other = next((one, one.data) for one in current if one.name == best.name and one.data)
+    if data.cluster_id not in (None, best.cluster_id) or first_difference((facts, data), other):
+        return False
+    if not _is_within(data, best.max_revision, best.last):
+        return False
+    voters = {member.id for member in best.members if not member.is_learner}
+    startable = voters & {one.node_id for one in sound if not one.half_forced}
+    if len(startable) > len(voters) // 2 and (data.log or data.db):
+        return True
+    if data.last is None or not data.samples.keys() & other[1].samples.keys():  # It may be of another history.
+        return False
+    return data.last_committed <= data.last[1] and data.last <= best.last_keepable
+
+
+def _is_within(data: DataDir, revision: int, last: tuple[int, int]) -> bool:
+    term, index = last
+    return (data.revision or 0) <= revision and data.last_committed <= index and data.last_term <= term

@@ -1,0 +1,57 @@
+"""What a run can do besides the steps of a recovery. The diagnosis plans only with these means."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+
+from requorum.facts.host import HostFacts
+
+HISTORIES, REPLACE, FREE_SPACE = "histories", "replace", "nospace"
+"""The names of repairs, as markers store them."""
+
+
+@dataclass(frozen=True)
+class Shortfall:
+    """What the kept data lacks of another history."""
+
+    count: int = 0
+    """The number of keys that are in a state there which the kept data is not known to have had."""
+    keys: tuple[str, ...] = ()
+    """The first of them."""
+    doubt: str = ""
+    """Why the comparison is incomplete, in a full sentence."""
+    has_common_key: bool = False
+
+    @property
+    def is_loss(self) -> bool:
+        """Whether the other history has, or may have, a write that the kept data lacks."""
+        return bool(self.count or self.doubt)
+
+
+Compare = Callable[[HostFacts, HostFacts], Shortfall]
+"""Returns what the first host lacks of the second's keys."""
+
+
+@dataclass(frozen=True)
+class Means:
+    """The means of a run. A site's copy of an earlier runbook lacks some repairs, and an abort begins none."""
+
+    repairs: Collection[str] = ()
+    """The names of the repairs that it may begin."""
+    renewed: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The kinds of certificates that it replaces, by host."""
+    compare: Compare | None = None
+    discarded: Mapping[str, str] = field(default_factory=dict)
+    """The identity of the data that it has already compared and may discard, by host."""
+
+
+NO_MEANS = Means()
+
+
+def recorded_details(reached: Collection[HostFacts], repair: str) -> dict[str, str]:
+    """Return what the markers of the newest unfinished recovery record about a repair."""
+    markers = [facts.marker for facts in reached if facts.marker]
+    newest = max((marker.recovery for marker in markers), default="")
+    repairs = (work for marker in markers if marker.recovery == newest for work in marker.repairs)
+    return {key: value for work in repairs if work.name == repair for key, value in work.details}

@@ -1,0 +1,269 @@
+"""Decide which history is kept, and compare every other one with it.
+
+Invariant: a history is discarded only if the kept one is known to contain all of its writes, or if the operator has named
+the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a newer bootstrap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.histories import (
+    History,
+    find_contenders,
+    group_by_history,
+    has_history,
+    identity,
+    is_contained,
+    is_damaged,
+    voter_ids,
+)
+from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Compare, Means, Shortfall, recorded_details
+from requorum.diagnosis.assessment.origins import find_owner, forced_changes, is_restored, revision_of
+from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
+from requorum.diagnosis.verdict.lineage import own_id
+from requorum.diagnosis.wording import acceptance, command, lines, names_of, rerun_with
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+from requorum.parsing.urls import THIS_MACHINE, host_of
+from requorum.problems import Problem
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The history to keep, and the others with what it lacks of each."""
+
+    kept: History | None = None
+    others: tuple[tuple[History, Shortfall], ...] = ()
+    settled: tuple[HostFacts, ...] = ()
+    """The hosts that an earlier step has compared for the last time. They are discarded too."""
+    problems: tuple[Problem, ...] = ()
+
+    @property
+    def discarded(self) -> list[HostFacts]:
+        """The hosts whose data is not kept."""
+        compared = (facts for history, _ in self.others for facts in history.hosts)
+        return sorted((*compared, *self.settled), key=lambda facts: facts.name)
+
+    @property
+    def losing(self) -> list[str]:
+        """The hosts that have, or may have, a write that the kept history lacks."""
+        return [name for history, lacks in self.others if lacks.is_loss for name in history.names]
+
+    @property
+    def bootstrapped(self) -> list[str]:
+        """The hosts that have lost the kept data, and have then bootstrapped another cluster."""
+        histories = [*(history for history, _ in self.others), *group_by_history(self.settled)]
+        return [name for one in histories if self.kept and one.is_younger(self.kept) for name in one.names]
+
+    @property
+    def entangled(self) -> list[HostFacts]:
+        """The kept members that have a quorum only with discarded ones, because Raft mistakes them for one cluster."""
+        healthy = [facts for facts in self.kept.hosts if facts.api.is_healthy] if self.kept else []
+        peers = {member for facts in self.discarded if facts.api.is_healthy for member in voter_ids(facts)}
+        return [facts for facts in healthy if own_id(facts) in peers and len(healthy) <= len(voter_ids(facts)) // 2]
+
+    @property
+    def exposed(self) -> list[str]:
+        """The kept members that run without a quorum of their own. Another history's leader can send them entries."""
+        has_leader = any(facts.api.is_healthy for facts in self.discarded)
+        running = [f for f in self.kept.hosts if f.unit.is_running or f.processes] if self.kept and has_leader else []
+        return [facts.name for facts in running if not facts.api.is_healthy or facts in self.entangled]
+
+    def describe(self) -> tuple[str, ...]:
+        """Return the table of the histories, what sets them apart, and the first keys that differ. It shows no values."""
+        if self.kept is None or not self.others:
+            return ()
+        everything = ((self.kept, None), *self.others)
+        rows, notes = [("", "host", "origin", "serving", "revision", "keys that differ")], []
+        for number, (history, lacks) in enumerate(everything, 1):
+            differing = "-" if lacks is None else "unknown" if lacks.doubt and not lacks.count else str(lacks.count)
+            origin, serving = _origin(history, [one for one, _ in everything]), "yes" if history.is_serving else "no"
+            rows.append((str(number), history.names[0], origin, serving, str(revision_of(history.best)), differing))
+            rows += [("", name, "", "", "", "") for name in history.names[1:]]
+            notes += [history.evidence, *(f"History {number}{text}" for text in _differences(history, lacks))]
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
+        heading = (
+            f"The hosts have {len(everything)} separate histories. Each is compared with the first, whose own later "
+            "writes are not counted."
+        )
+        return (lines(heading, *table, *dict.fromkeys(notes)),)
+
+    def describe_loss(self, inventory: Inventory) -> str:
+        """Return what is lost with the other histories. It has no counts, since they change while clients write."""
+        names, mixed = names_of(self.discarded), names_of(self.entangled)
+        text = f"The survivor has every write that is on {names}."
+        if is_loss_accepted(inventory) and (self.settled or self.losing or any(f.processes for f in self.discarded)):
+            text = f"Any write that is only on {names} is lost, as {acceptance(inventory)} allows. It stays in the backups."
+        elif not self.settled and all(history.is_blank for history, _ in self.others):
+            text = f"The other cluster on {names} is discarded. No user has written to it."
+        return lines(text, mixed and f"{mixed} is serving with that cluster, and keeps what it has received from it.")
+
+
+def is_loss_accepted(inventory: Inventory) -> bool:
+    """Return whether the operator has named a survivor and accepts the loss of what it lacks."""
+    return bool(inventory.etcd.survivor) and inventory.etcd.accept_loss
+
+
+def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> Selection:
+    """Return the history of the named survivor, or else the recommended one, and any decision that is missing."""
+    named, typed = inventory.etcd.survivor, inventory.decisions.survivor
+    recorded = recorded_details(reached, HISTORIES) | dict(means.discarded)
+    earlier = [facts for facts in reached if facts.has_data and recorded.get(facts.name) == identity(facts)]
+    if any(facts.name == named for facts in earlier):  # The operator has chosen again.
+        earlier = []
+    hosts = _undecided_hosts(inventory, [facts for facts in reached if facts not in earlier])
+    owners = {facts.name: find_owner(facts, reached, inventory) for facts in hosts if not facts.forced_by_marker}
+    histories = group_by_history(hosts, owners, can_compare=means.compare is not None)
+    if not histories:
+        return Selection(settled=tuple(earlier))
+    keeping = partial(compare_histories, histories=histories, compare=means.compare)
+    originals = [one for one in histories if not any(map(one.is_younger, histories))] or histories
+    allowed = [one for one in histories if one in originals or (typed and not one.is_blank)]
+    chosen = next((one for one in allowed if named in one.names), None)
+    kept = chosen or _recommend(inventory, originals, keeping)
+    found = keeping(kept)
+    needs_choice = _needs_choice(kept, found)
+    unrelated = _unnamed_strangers(inventory, kept, found)
+    has_continued = any(facts.forced_by_marker or facts.moved_aside for facts in reached)
+    if means.discarded or (has_continued and all(facts.fenced for facts in earlier)):
+        found = replace(found, settled=tuple(earlier))
+    else:
+        found = replace(found, others=found.others + keeping(kept, histories=group_by_history(earlier)).others)
+    is_decided = chosen is not None and (inventory.etcd.accept_loss or not found.losing)
+    if not unrelated and (is_decided or not (needs_choice or found.losing)):
+        return found
+    best = _recommend(inventory, originals, keeping)
+    name = named if chosen and named else kept.best.name
+    flags = Decisions(survivor=name, accept_loss=bool(found.losing), replace=unrelated)
+    why = "No history is known to contain the others." if keeping(best).losing else "It has every write of the others."
+    advice = f"The recommended survivor is {name if best is kept else best.best.name}. {why}"
+    return replace(found, problems=(ask_for_choice(found, flags, "" if earlier else advice),))
+
+
+def compare_histories(kept: History, histories: Sequence[History], compare: Compare | None) -> Selection:
+    """Compare one history with the rest. No other host can stand for a damaged one, so that is compared by itself."""
+
+    def shortfall(other: History) -> Shortfall:
+        if other.is_blank or is_contained(other.best, kept.best):
+            return Shortfall()
+        return compare(kept.best, other.best) if compare else Shortfall(doubt="Its keys were not compared.")
+
+    parts = [
+        replace(history, hosts=hosts)
+        for history in histories
+        if history is not kept
+        for hosts in (tuple(f for f in history.hosts if not is_damaged(f)), *zip(filter(is_damaged, history.hosts)))
+        if hosts
+    ]
+    return Selection(kept, tuple((part, shortfall(part)) for part in parts))
+
+
+def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Problem:
+    """Return the problem that asks for the flags with which a history is kept."""
+    code = "split-history"
+    if flags.replace:
+        code = "foreign-cluster"
+    elif found.bootstrapped:
+        code = "other-cluster-bootstrapped"
+    elif any(history.is_copy for history, _ in found.others):
+        code = "cloned-member"
+    losing, strangers = ", ".join(found.losing), ", ".join(flags.replace)
+    summary = lines(
+        "The data on the hosts cannot form one cluster. Only one history can be kept.",
+        losing and f"The data on {losing} has, or may have, writes that {flags.survivor} lacks.",
+        strangers and f"The cluster on {strangers} has no ID, address or key in common with it.",
+    )
+    remedy = lines(
+        "Do not start or restart etcd on any host. One history could overwrite another.",
+        *(
+            f"Decide soon: etcd is running on {name}, and the other leader can send it entries."
+            for name in found.exposed
+        ),
+        strangers and "If these are two clusters of yours, give each its own inventory.",
+        advice,
+        "If your clients depend on another history, name one of its hosts instead.",
+        f"To keep the data of {flags.survivor}, {rerun_with(flags)}.",
+        f"The data on {names_of(found.discarded)} is then backed up and moved aside. It is not merged.",
+    )
+    return Problem(code, "", summary, remedy, flags)
+
+
+def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list[HostFacts]:
+    """Return the hosts whose data no earlier decision has given up. `--survivor` overrules such a decision."""
+    replaced = recorded_details(reached, REPLACE) if any(facts.api.is_healthy for facts in reached) else {}
+    names = {
+        facts.name
+        for facts in find_contenders(reached)
+        if f"{own_id(facts) or 0:x}" not in replaced
+        if not (facts.data and facts.data.error and inventory.host(facts.name).lost)
+    }
+    return [f for f in reached if f.name in names or (f.name == inventory.decisions.survivor and has_history(f))]
+
+
+def _recommend(inventory: Inventory, histories: Sequence[History], keeping: partial[Selection]) -> History:
+    """Return a history that contains the others, the working quorum's if possible, or else the one with the most data."""
+    unwanted = {host.name for host in inventory.etcd.hosts if host.lost or host.replace}
+    wanted = [one for one in histories if not unwanted.issuperset(one.names)] or histories
+    in_order = sorted(wanted, key=lambda h: (h.is_copy, not h.is_serving, -revision_of(h.best), -len(h.hosts)))
+    sound = [one for one in in_order if not is_damaged(one.best)] or in_order
+    complete = next((one for one in sound if not keeping(one).losing), None)
+    return complete or max(sound, key=lambda one: (revision_of(one.best), one.is_serving, -len(keeping(one).losing)))
+
+
+def _needs_choice(kept: History, found: Selection) -> bool:
+    """Return whether the operator may want another history, because it may have clients or was chosen on purpose."""
+    written = [one for one, _ in found.others if not one.is_blank]
+    return bool(found.entangled) or any(
+        one.is_serving
+        or any(facts.own_marker for facts in one.hosts)
+        or (not kept.is_serving and (any(map(is_restored, one.hosts)) or has_alarm(kept.best, CORRUPT)))
+        for one in written
+    )
+
+
+def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) -> tuple[str, ...]:
+    """Return the hosts of unrelated clusters that no decision names. They may be in the inventory by mistake."""
+
+    def urls(history: History) -> set[str]:
+        known = {url for f in history.hosts for url in (*f.urls_of_members, *f.conf.peer_urls)}
+        known |= {url for f in history.hosts for _, url in f.conf.initial_cluster}
+        return {url for url in known if host_of(url) not in THIS_MACHINE}
+
+    return tuple(
+        name
+        for one, lacks in found.others
+        if lacks.is_loss and not lacks.has_common_key and one.best.cluster_id != kept.best.cluster_id
+        if urls(one).isdisjoint(urls(kept)) and (one.best.processes or not inventory.decisions.accept_loss)
+        for name in one.names
+        if not inventory.host(name).replace
+    )
+
+
+def _origin(history: History, histories: Sequence[History]) -> str:
+    origins = {
+        "bootstrapped": any(map(history.is_younger, histories)),
+        "copied": history.is_copy,
+        "forced": any(facts.forced or forced_changes(facts) for facts in history.hosts),
+        "restored": any(map(is_restored, history.hosts)),
+    }
+    return next((name for name, applies in origins.items() if applies), "-")
+
+
+def _differences(history: History, lacks: Shortfall | None) -> Iterator[str]:
+    data = history.best.on_disk
+    if lacks is None:
+        return
+    if data is not None and data.is_bare_control_plane:
+        yield " contains only what Kubernetes creates by itself."
+    elif data is not None and data.is_kubernetes and data.user_keys:
+        yield f": A user may have written to it: {', '.join(data.user_keys)}."
+    if lacks.count:
+        more = f" and {lacks.count - len(lacks.keys)} more" if lacks.count > len(lacks.keys) else ""
+        yield f" differs in {', '.join(lacks.keys)}{more}."
+    if lacks.doubt:
+        yield f": {lacks.doubt}"
