@@ -1,0 +1,303 @@
+"""What the diagnosis promises in any state of one to five hosts.
+
+REQUORUM_EXAMPLES sets the number of states for each property, and REQUORUM_SEED draws other ones.
+A failure prints its state in the notation of `model`. To keep that state as a test, paste it into EXAMPLES.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+from hypothesis import HealthCheck, Phase, given, seed, settings
+from hypothesis import strategies as st
+
+from requorum.decisions import UNDECIDED, Decisions
+from tests.unit.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.diagnosis.generated.fakes import name_of
+from tests.unit.diagnosis.generated.model import CONDITIONS, OPTIONS, ORIGINAL, SEPARATE, Host, World
+
+EXAMPLES = (
+    "current lagging:off empty PURGED",
+    "current current:hidden current:hidden",
+    "current:stopped current:hidden current:hidden",
+    "current current:unlisted current:unlisted",
+    "current current unrelated+writes",
+    "current current diverged CORRUPT NOSPACE",
+    "current empty empty CORRUPT",
+    "restored-default restored-default restored-default",
+    "forced+writes forced+writes current:stopped PURGED BUSY",
+    "current:stopped bootstrapped+writes bootstrapped+writes PURGED",
+    "current:stopped reverted reverted",
+)
+
+Violations = Iterator[tuple[Outcome, str]]
+
+
+def states() -> st.SearchStrategy[str]:
+    """Draw each state as one value. With a draw for each choice, Hypothesis spends most examples on near-duplicates."""
+    return st.binary(min_size=21, max_size=21).map(decode_state)
+
+
+def decode_state(choices: bytes) -> str:
+    """Return a state in which a host is reached. Its hosts share a few faults, as they do after one accident."""
+    remaining, reached = iter(choices), ["running", "stopped"]
+
+    def pick(values):
+        """A lower byte gives an earlier value, so a state shrinks towards one healthy host."""
+        return values[next(remaining) * len(values) // 256]
+
+    count = pick([1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5])
+    options = [one for one in OPTIONS if pick([False] * (1 if one == "PURGED" else 5) + [True])]
+    kinds = [*ORIGINAL, *ORIGINAL, *SEPARATE, *(f"{kind}+writes" for kind in SEPARATE)]
+    faults = [pick(kinds) for _ in range(4)][: pick([1, 2, 3, 4])]
+    hosts = [(pick(["current", *faults]), pick([*sorted(reached * 8), *CONDITIONS, "off"])) for _ in range(count)]
+    if not any(condition in reached for _, condition in hosts):
+        hosts[0] = hosts[0][0], "running"
+    return " ".join([*(f"{kind}:{condition}".removesuffix(":running") for kind, condition in hosts), *options])
+
+
+# What an operator may run
+
+
+def choose(world: World, survivor: Host) -> Outcome:
+    """Name a survivor, accept the loss, and declare every uninspected member lost. Name an unrelated cluster if asked to."""
+    known = {peer.address for host in world.reached if host.can_start for peer in host.disk.peers}
+    lost = [name_of(host) for host in world.hosts if host.is_listed and not host.is_reached]
+    lost += [f"m{h.number}" for h in world.hosts if h.number in known and (not h.is_listed or h.kind == "unrelated")]
+    outcome = recover(world.state, Decisions(tuple(sorted(lost)), name_of(survivor), accept_loss=True))
+    strangers = {name_of(host) for host in world.reached if host.leader and are_unrelated(host, survivor)}
+    naming = Decisions(
+        lost=tuple(strangers.intersection(outcome.asked.lost)),
+        replace=tuple(strangers.intersection(outcome.asked.replace)),
+    )
+    return recover(world.state, outcome.given | naming)
+
+
+def first_commands(world: World) -> Iterator[Outcome]:
+    yield recover(world.state, UNDECIDED)
+    for host in world.reached:
+        if host.has_usable_data:
+            yield recover(world.state, Decisions(survivor=name_of(host)))
+
+
+def follow(world: World, outcome: Outcome) -> Outcome:
+    return recover(world.state, outcome.given | outcome.asked)
+
+
+def plans(world: World) -> Iterator[Outcome]:
+    """Yield every outcome that acts, of the commands above and of each without `--accept-loss`."""
+    outcomes = [one for first in first_commands(world) for one in (first, follow(world, first))]
+    outcomes += [choose(world, host) for host in world.reached if host.has_usable_data]
+    outcomes += [recover(world.state, replace(one.given, accept_loss=False)) for one in outcomes]
+    return (one for one in dict.fromkeys(outcomes) if one.acts)
+
+
+# What an outcome means for the real hosts
+
+
+def named(world: World, *names: str) -> list[Host]:
+    return [host for host in world.hosts if name_of(host) in names]
+
+
+def are_unrelated(one: Host, other: Host) -> bool:
+    return one is not other and "unrelated" in (one.kind, other.kind)
+
+
+def has_outside_cause(world: World) -> bool:
+    """Return whether etcd runs where it can be neither inspected nor fenced, or no reached host has data to keep."""
+    is_hidden = any(host.is_running and not host.is_reached for host in world.hosts)
+    return is_hidden or not any(host.has_usable_data for host in world.hosts)
+
+
+def source_of(world: World, outcome: Outcome) -> Host:
+    """Return the host whose data the cluster will have: a member that serves, or else the one with the newest log."""
+    members = [host for host in named(world, outcome.survivor, *outcome.members) if host.disk]
+    return max(members, key=lambda host: (bool(host.leader), host.disk.last, name_of(host) == outcome.survivor))
+
+
+def kept_writes(world: World, outcome: Outcome) -> set[str]:
+    return set(source_of(world, outcome).disk.writes)
+
+
+def is_whole(world: World, outcome: Outcome) -> bool:
+    """Return whether every reached host ends as a member. An unrelated machine and a host declared lost need not."""
+    if not (outcome.acts or outcome.verdict == "healthy"):
+        return False
+    source, placed = source_of(world, outcome), {*outcome.members, *outcome.joiners, *outcome.given.lost}
+    return all(
+        name_of(host) in placed or are_unrelated(host, source) or (host.leader and host.leader is source.leader)
+        for host in world.reached
+    )
+
+
+# The properties
+
+
+def any_usable_host_can_be_chosen(world: World) -> Violations:
+    for host in world.reached:
+        if host.has_usable_data and not has_outside_cause(world):
+            outcome = choose(world, host)
+            if outcome.codes:
+                yield outcome, "the choice is refused"
+            elif not is_whole(world, outcome):
+                yield outcome, "the cluster does not become whole"
+            elif not set(host.disk.committed) <= kept_writes(world, outcome):
+                yield outcome, "the chosen host's writes are not kept"
+
+
+def a_refusal_has_flags_or_an_outside_cause(world: World) -> Violations:
+    for outcome in first_commands(world):
+        if outcome.codes and outcome.given | outcome.asked == outcome.given and not has_outside_cause(world):
+            yield outcome, "the refusal offers no flags"
+
+
+def two_commands_are_enough(world: World) -> Violations:
+    for first in first_commands(world):
+        second = follow(world, first)
+        if second.given | second.asked != second.given:
+            yield second, "the printed command needs a further decision"
+        elif has_outside_cause(world):
+            continue
+        elif second.codes and second != first:
+            yield second, "the printed command is refused"
+        elif not second.codes and not is_whole(world, second):
+            yield second, "the cluster does not become whole"
+
+
+def no_needless_loss_has_to_be_accepted(world: World) -> Violations:
+    """The facts can show that nothing is lost if all data is readable at every revision, and no member skipped a write."""
+    is_comparable = all(host.is_reached and host.is_readable and host.kind != "diverged" for host in world.hosts)
+    if not is_comparable or "COMPACTED" in world.options:
+        return
+    writes = {key for host in world.hosts if host.disk for key in host.disk.writes}
+    for first in first_commands(world):
+        second = follow(world, first)
+        survivors = named(world, second.given.survivor or second.survivor)
+        if first.asked.accept_loss and any(
+            host.has_usable_data and writes <= set(host.disk.writes) for host in survivors
+        ):
+            yield first, "the survivor has every write"
+
+
+def no_write_is_dropped_without_a_flag(world: World) -> Violations:
+    """A quorum vouches for a member whose data is unreadable. Nothing does so in a forced start."""
+    for plan in plans(world):
+        for host in named(world, *plan.members, *plan.others, *plan.joiners):
+            is_accepted = plan.given.accept_loss or name_of(host) in (*plan.given.lost, *plan.given.replace)
+            is_owed = host.disk and not is_accepted and (host.is_readable or plan.forces)
+            if is_owed and not set(host.disk.committed) <= kept_writes(world, plan):
+                yield plan, "committed writes are dropped"
+
+
+def members_that_stay_have_one_history(world: World) -> Violations:
+    for plan in plans(world):
+        source = source_of(world, plan)
+        for host in named(world, *plan.members):
+            if not host.can_start:
+                yield plan, "a member stays that cannot start"
+            elif host is not source and (
+                host.disk.member == source.disk.member or not host.disk.can_follow(source.disk)
+            ):
+                yield plan, "a member stays that cannot follow the others"
+
+
+def nothing_is_forced_next_to_another_quorum(world: World) -> Violations:
+    for plan in (one for one in plans(world) if one.forces):
+        survivor = source_of(world, plan)
+        if any(
+            host.can_start
+            and host is not survivor
+            and name_of(host) not in plan.others
+            and not are_unrelated(host, survivor)
+            for host in world.reached
+        ):
+            yield plan, "a reached member is not fenced"
+        away = [host for host in world.hosts if not host.is_reached]
+        open_ = {h.number for h in away if h.is_running or {name_of(h), f"m{h.number}"}.isdisjoint(plan.given.lost)}
+        if survivor.disk.is_majority(peer for peer in survivor.disk.voters if peer.address in open_):
+            yield plan, "an uninspected majority may be running"
+        known = {peer.address for peer in survivor.disk.peers}
+        for host in away:
+            is_known = host.leader and (host.is_listed or host.address in known) and not are_unrelated(host, survivor)
+            if is_known and host.disk.is_majority(one.disk.member for one in away if one.leader is host.leader):
+                yield plan, "an uninspected quorum is running"
+
+
+def an_unrelated_cluster_is_touched_only_if_named(world: World) -> Violations:
+    for plan in plans(world):
+        for host in world.reached:
+            if host.kind == "unrelated" and host.leader and host.disk.writes:
+                name, flags = name_of(host), plan.given
+                is_touched = name in (*plan.others, *plan.joiners) or host.disk.member.id in plan.removals
+                # If no other host has data, nothing shows that this is not the cluster to recover.
+                is_joined = name in plan.members and any(one.has_usable_data for one in named(world, *plan.joiners))
+                if (is_touched or is_joined) and name not in (flags.survivor, *flags.lost, *flags.replace):
+                    yield plan, "an unrelated cluster is changed"
+
+
+PROPERTIES = (
+    any_usable_host_can_be_chosen,
+    a_refusal_has_flags_or_an_outside_cause,
+    two_commands_are_enough,
+    no_needless_loss_has_to_be_accepted,
+    no_write_is_dropped_without_a_flag,
+    members_that_stay_have_one_history,
+    nothing_is_forced_next_to_another_quorum,
+    an_unrelated_cluster_is_touched_only_if_named,
+)
+
+
+def describe(state: str, outcome: Outcome, fault: str) -> str:
+    parts = (
+        {"problems": outcome.codes, "asks for": outcome.asked.flags}
+        if outcome.codes
+        else {"keeps": outcome.members, "joins": outcome.joiners}
+    )
+    result = "; ".join([outcome.verdict, *(f"{label} {' '.join(words)}" for label, words in parts.items() if words)])
+    return f'"{state}" with [{outcome.given}]: {fault} ({result})'.replace(".example.com", "")
+
+
+def check(find_violations, state: str) -> None:
+    for outcome, fault in find_violations(World(state)):
+        raise AssertionError(describe(state, outcome, fault))
+
+
+@pytest.mark.parametrize("find_violations", PROPERTIES)
+@seed(os.environ.get("REQUORUM_SEED", "1"))
+@settings(
+    max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "60")),
+    database=None,
+    deadline=None,
+    phases=(Phase.generate, Phase.shrink),
+    report_multiple_bugs=False,
+    suppress_health_check=[HealthCheck.too_slow],
+)
+@given(state=states())
+def test_drawn_states(find_violations, state):
+    check(find_violations, state)
+
+
+@pytest.mark.parametrize("state", EXAMPLES)
+@pytest.mark.parametrize("find_violations", PROPERTIES)
+def test_examples(find_violations, state):
+    check(find_violations, state)
+
+
+@pytest.mark.parametrize("option", ["", "PURGED"])
+@pytest.mark.parametrize(
+    ("state", "members", "joiners", "forces"),
+    [
+        ("current lagging current", 3, 0, False),
+        ("current current damaged", 2, 1, False),
+        ("current:stopped lagging:stopped current:stopped", 3, 0, False),
+        ("empty current empty", 1, 2, True),
+        ("forced+writes current:stopped lagging:stopped", 1, 2, False),
+    ],
+)
+def test_ordinary_states_need_no_flag(state, option, members, joiners, forces):
+    """The properties about plans would hold trivially if the fake hosts were always refused."""
+    outcome = recover(f"{state} {option}")
+    assert (outcome.codes, len(outcome.members), len(outcome.joiners), outcome.forces) == ((), members, joiners, forces)
