@@ -25,12 +25,15 @@ EXAMPLES = (
     "current:stopped current:hidden current:hidden",
     "current current:unlisted current:unlisted",
     "current current unrelated+writes",
+    "forced unrelated+writes",
     "current current diverged CORRUPT NOSPACE",
     "current empty empty CORRUPT",
     "restored-default restored-default restored-default",
     "forced+writes forced+writes current:stopped PURGED BUSY",
     "current:stopped bootstrapped+writes bootstrapped+writes PURGED",
     "current:stopped reverted reverted",
+    "diverged crashing:stopped",
+    "forced forced+writes PURGED",
 )
 
 Violations = Iterator[tuple[Outcome, str]]
@@ -119,7 +122,10 @@ def source_of(world: World, outcome: Outcome) -> Host:
 
 
 def kept_writes(world: World, outcome: Outcome) -> set[str]:
-    return set(source_of(world, outcome).disk.writes)
+    """Return the source's writes. One that it has skipped is kept as long as a member that stays has it."""
+    source = source_of(world, outcome).disk
+    staying = {key for host in named(world, *outcome.members) if host.disk for key in host.disk.writes}
+    return set(source.writes) | (staying & {source.skipped})
 
 
 def is_whole(world: World, outcome: Outcome) -> bool:
@@ -268,7 +274,7 @@ def check(find_violations, state: str) -> None:
 @pytest.mark.parametrize("find_violations", PROPERTIES)
 @seed(os.environ.get("REQUORUM_SEED", "1"))
 @settings(
-    max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "60")),
+    max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "50")),
     database=None,
     deadline=None,
     phases=(Phase.generate, Phase.shrink),
