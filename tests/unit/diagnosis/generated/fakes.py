@@ -79,7 +79,6 @@ def fake_hosts(world: World) -> Iterator[None]:
             "have_common_record",
             lambda one, at, other: fake.have_common_record(one[0].name, at, other[0].name),
         ),
-        (histories, "_count_keys", lambda _, facts: len(fake.disk(facts.name).committed)),
         (HistoryComparison, "_read_keys", lambda _, facts, revision: fake.keys(facts, revision)),
         (HistoryComparison, "_users", lambda _, facts: None),
         (members._Members, "revision", lambda _, name: len(fake.served(name)) + 1),
