@@ -10,6 +10,8 @@ from pathlib import Path
 
 from lab import inotify, inventory, kubernetes, layouts, machine, rehearse, requirements, saved, spec, state, writer
 from lab.cluster import HOWS, Lab
+from lab.drawn.run import rehearse_seeds
+from lab.drawn.situation import parse_seeds
 from lab.errors import LabError
 from lab.spec import Host, Spec
 
@@ -187,7 +189,14 @@ def _rehearse(arguments: argparse.Namespace) -> int:
         masters=arguments.masters,
         kubernetes=arguments.kubernetes,
     )
-    return rehearse.rehearse(wanted, _print)
+    if arguments.random is None:
+        if arguments.keep:
+            raise LabError("--keep applies only to --random")
+        return rehearse.rehearse(wanted, _print)
+    if wanted != Spec(name=wanted.name):
+        raise LabError("--random draws the lab from the seed, so it takes only --name and --keep")
+    seeds = parse_seeds(arguments.random)
+    return rehearse_seeds(seeds, wanted.name, rehearse.PROJECT / "reports/random", _print, keep=arguments.keep)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -280,6 +289,10 @@ def _parser() -> argparse.ArgumentParser:
     rehearsal.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
     rehearsal.add_argument("--masters", type=int, default=0, help=separate)
     rehearsal.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
+    rehearsal.add_argument(
+        "--random", metavar="SEEDS", help="draw the cluster and its faults from seeds: 7, 1-60 or 3,10-12"
+    )
+    rehearsal.add_argument("--keep", action="store_true", help="with --random: stop at a failure and leave its lab up")
     command("check", _check, "check whether a lab can run on this machine", takes_name=False)
     command("install", _install, "install the Debian packages a lab needs", takes_name=False)
     return parser

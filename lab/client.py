@@ -141,6 +141,14 @@ class Client:
         """Return whether the member believes that there is a leader."""
         return int(str(self._post("/maintenance/status", {}).get("leader", 0))) != 0
 
+    def metrics(self) -> list[str]:
+        """Return the lines of the member's metrics, which need no login."""
+        return self._request("GET", "/metrics")[1].decode(errors="replace").splitlines()
+
+    def raise_alarm(self, alarm: str, member: int) -> None:
+        """Raise an alarm for a member, with the request that etcd's own checks make."""
+        self._post("/maintenance/alarm", {"action": "ACTIVATE", "memberID": str(member), "alarm": alarm})
+
     def database_bytes(self) -> int:
         """Return the size of the member's database."""
         return int(str(self._post("/maintenance/status", {})["dbSize"]))

@@ -52,7 +52,14 @@ class Lab(PoweredHosts):
     # -- creation and removal ----------------------------------------------------------------------------------------
 
     @classmethod
-    def up(cls, spec: Spec, *, packages: tuple[str, ...] = (), say: Callable[[str], None] = lambda text: None) -> Lab:
+    def up(
+        cls,
+        spec: Spec,
+        *,
+        packages: tuple[str, ...] = (),
+        say: Callable[[str], None] = lambda text: None,
+        idle: bool = False,
+    ) -> Lab:
         """Build and boot a lab, wait until every member is healthy, and save that state as `whole`.
 
         A running lab with the same name and spec is reused as it is.
@@ -61,6 +68,7 @@ class Lab(PoweredHosts):
             spec: what to build.
             packages: further Debian packages for every host, such as a client of etcd.
             say: receives progress messages, one line at a time.
+            idle: do not start etcd, and save no state. The lab must have only etcd hosts, with etcd as a service.
 
         Raises:
             LabError: this machine cannot run a lab, a lab with another spec has this name, or etcd did not start.
@@ -94,7 +102,10 @@ class Lab(PoweredHosts):
                 record.disk(host).mkdir(parents=True, exist_ok=True)
                 if spec.disk_mib:
                     disks.make(record.disk(host), spec.disk_mib)
-            if spec.kubernetes and prebuilt.adopt(record):
+            if idle:
+                pki.make_all(lab.secrets, lab.machines, spec.user, spec.ssh_port)
+                lab.reinstall_idle()
+            elif spec.kubernetes and prebuilt.adopt(record):
                 say(f"booting the cluster that kubeadm built earlier: {prebuilt.path_of(record)}")
                 lab.restore(WHOLE)
             else:
@@ -104,6 +115,13 @@ class Lab(PoweredHosts):
                     prebuilt.keep(record)
             state.write_atomically(lab.inventory_path, inventory.text(record))
         return lab
+
+    def reinstall_idle(self) -> None:
+        """Install the etcd hosts afresh, and boot them without starting etcd."""
+        self.power_off(*filter(self.is_on, self.hosts))
+        for host in self.hosts:
+            provision.provision(self.record, host, self.secrets)
+        saved.boot(self, self.hosts, stopped=self.hosts)
 
     def _install(self, say: Callable[[str], None]) -> None:
         """Provision and boot the hosts of a new lab, and wait until everything on them is ready."""

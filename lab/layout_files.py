@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from lab import compose, etcd_files, layouts, podman
-from lab.settings import Files, Settings, take, text, variable
+from lab.settings import Files, Settings, take, text, variable, variables
 from lab.spec import Host, Spec
 
 
-def files(spec: Spec, hosts: tuple[Host, ...], host: Host) -> Files:
-    """Return the files that carry a host's settings. The `debian` layout keeps the unit that the package installed."""
+def files(spec: Spec, hosts: tuple[Host, ...], host: Host, changes: Settings | None = None) -> Files:
+    """Return the files that carry a host's settings, with `changes`. The `debian` layout keeps the package's unit."""
+    changes = changes or {}
     if host.layout_name == layouts.DEFAULT:
-        return {host.layout.unit_file: etcd_files.unit(spec), "/etc/etcd/etcd.conf": etcd_files.conf(spec, hosts, host)}
-    return _RENDERERS[host.layout_name](host, _settings(spec, hosts, host))
+        replaced = tuple(f"{variable(flag)}=" for flag in changes)
+        lines = [line for line in etcd_files.conf(spec, hosts, host).splitlines() if not line.startswith(replaced)]
+        return {host.layout.unit_file: etcd_files.unit(spec), "/etc/etcd/etcd.conf": text(lines + variables(changes))}
+    return _RENDERERS[host.layout_name](host, _settings(spec, hosts, host) | changes)
 
 
 def _settings(spec: Spec, hosts: tuple[Host, ...], host: Host) -> Settings:

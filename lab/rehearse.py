@@ -31,6 +31,20 @@ def rehearse(wanted: Spec, say: Callable[[str], None]) -> int:
     Raises:
         LabError: no lab can run here, or the recovered members differ or lack acknowledged writes.
     """
+    with reserved(wanted) as cleanup:
+        say("Building a three-member cluster on three hosts with systemd, sshd and etcd.")
+        if wanted.kubernetes:
+            say(f"kubeadm sets up Kubernetes {wanted.kubernetes}. The first time, this takes several minutes.")
+        try:
+            return _break_and_recover(Lab.up(wanted, say=say), say)
+        finally:
+            cleanup.close()
+            say("The lab was taken down. The report is kept.")
+
+
+@contextlib.contextmanager
+def reserved(wanted: Spec) -> Iterator[contextlib.ExitStack]:
+    """Prepare this machine for a temporary lab and reserve its name. Yield the stack that takes the lab down."""
     name = wanted.name
     wanted.validate()
     with _signals(_interrupt), contextlib.ExitStack() as locks:
@@ -47,20 +61,20 @@ def rehearse(wanted: Spec, say: Callable[[str], None]) -> int:
                 f"the lab {name!r} already exists; choose another --name, or run: python -m lab down --name {name}"
             )
         locks.enter_context(state.locked(state.base() / f"{name}.lock", f"the rehearsal {name!r}", wait=False))
-        _down(name)  # left over from a killed rehearsal
-        say("Building a three-member cluster on three hosts with systemd, sshd and etcd.")
-        if wanted.kubernetes:
-            say(f"kubeadm sets up Kubernetes {wanted.kubernetes}. The first time, this takes several minutes.")
-        try:
-            return _break_and_recover(Lab.up(wanted, say=say), say)
-        finally:
-            # Ignore the signals rather than handle them, so that the child processes of `down` ignore them too.
-            with _signals(signal.SIG_IGN):
-                _down(name)
-            say("The lab was taken down. The report is kept.")
+        take_down(name)  # left over from a killed rehearsal
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(_take_down_uninterrupted, name)
+            yield cleanup
 
 
-def _down(name: str) -> None:
+def _take_down_uninterrupted(name: str) -> None:
+    # Ignore the signals rather than handle them, so that the child processes of `down` ignore them too.
+    with _signals(signal.SIG_IGN):
+        take_down(name)
+
+
+def take_down(name: str) -> None:
+    """Remove the lab with this name, if there is one."""
     if not state.forget_unmade(name) and name in state.all_names():
         Lab.attach(name).down()
 
@@ -81,9 +95,14 @@ def _signals(handler: Callable[[int, FrameType | None], None] | signal.Handlers)
 
 
 def _run(command: list[str]) -> int:
-    """Run a command on our terminal and return its exit code. Forward an interrupt once, then wait for the exit."""
+    """Run a command on our terminal and return its exit code."""
     # Use a new session. Otherwise Ctrl-C would reach the command twice, from the terminal and from this process.
-    with subprocess.Popen(command, cwd=PROJECT, start_new_session=True) as process:
+    return wait_for(subprocess.Popen(command, cwd=PROJECT, start_new_session=True))
+
+
+def wait_for(process: subprocess.Popen[bytes]) -> int:
+    """Return the exit code of a process. Forward an interrupt once, then wait for the exit."""
+    with process:
         try:
             return process.wait()
         except KeyboardInterrupt:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -95,18 +96,19 @@ def restore(lab: PoweredHosts, name: str) -> None:
     in_parallel(lambda host: copies.restore_host(record, host, source), lab.machines)
     first = [host for host, one in hosts.items() if one.powered and not one.empty]
     second = [host for host, one in hosts.items() if one.powered and one.empty]
-    _boot(lab, first, hosts)
+    stopped = [host for host, one in hosts.items() if one.stopped]
+    boot(lab, first, stopped)
     if first and second:
         running = [host for host in first if host in lab.hosts and not hosts[host].stopped]
         lab.wait_peers_listen(running)
-    _boot(lab, second, hosts)
+    boot(lab, second, stopped)
     lab.wait_healthy([host for host, one in hosts.items() if one.healthy])
     kubernetes.wait_ready(lab, [host for host, one in hosts.items() if one.api_ready])
 
 
-def _boot(lab: PoweredHosts, wanted: list[Host], hosts: dict[Host, Saved]) -> None:
-    """Boot hosts. Where etcd was stopped, keep it from starting but leave its unit enabled."""
-    undo = {host: _hold(lab, host) for host in wanted if hosts[host].stopped}
+def boot(lab: PoweredHosts, wanted: Sequence[Host], stopped: Sequence[Host]) -> None:
+    """Boot hosts. On those in `stopped`, keep etcd from starting but leave its unit enabled."""
+    undo = {host: _hold(lab, host) for host in wanted if host in stopped}
     lab.boot(*wanted)
     for host, command in undo.items():
         if command:

@@ -27,7 +27,7 @@ KUBERNETES_PORTS = (2381, 6443, 10248, 10250, 10257, 10259)
 USERS = ("root", "ops")
 ETCD_NAMES = ("host", "short", "other")
 EXEC_STARTS = ("bash", "plain", "rhel")
-MEMBERS = (1, 3, 5, 7)
+MEMBERS = (1, 2, 3, 4, 5, 7)
 PROGRAMS = ("etcd", "etcdctl")
 ALL_PROGRAMS = (*PROGRAMS, "etcdutl")
 """etcdutl exists from etcd 3.5 on."""
@@ -50,7 +50,7 @@ class Spec:
 
     Attributes:
         name: the name of the lab, and of its cluster in the inventory.
-        members: the number of etcd hosts: 1, 3, 5 or 7.
+        members: the number of etcd hosts: 1 to 5, or 7.
         user: the SSH user: `root`, or `ops`, who has passwordless sudo. With `ops`, root cannot log in.
         ssh_port: the port of sshd.
         data_dir: etcd's data directory.

@@ -41,7 +41,7 @@ def test_hosts_follow_from_the_spec() -> None:
 
 
 def test_all_invalid_fields_are_reported_together() -> None:
-    wrong = Spec(name="A b", members=2, user="bob", ssh_port=2379, data_dir="/", topology="pods", release="sid")
+    wrong = Spec(name="A b", members=6, user="bob", ssh_port=2379, data_dir="/", topology="pods", release="sid")
     with pytest.raises(LabError) as caught:
         wrong.validate()
     for field in ("name", "members", "user", "ssh_port", "data_dir", "topology 'pods'", "release"):

@@ -1,0 +1,126 @@
+"""Decide how a drawn situation ended, from the operator's commands and from what etcd serves."""
+
+from __future__ import annotations
+
+import enum
+import re
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from lab.spec import Host
+
+Keys = dict[str, str]
+Flags = tuple[str, ...]
+REFUSED = 6
+
+
+class Outcome(enum.Enum):
+    """How a seed ended."""
+
+    ONE = "ended with one command"
+    TWO = "ended with two commands"
+    OUTSIDE = "named the outside cause"
+    HEALED = "needed no repair"
+    FAILED = "FAILED"
+    NOT_BUILT = "NOT BUILT"
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether Requorum or the lab failed."""
+        return self in (Outcome.FAILED, Outcome.NOT_BUILT)
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """The keys that the cluster acknowledged, and those of each host by its short name. A forced host may have more."""
+
+    acknowledged: Keys
+    held: Mapping[str, Keys]
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """One run of `requorum recover`."""
+
+    flags: Flags
+    code: int
+    output: str
+
+
+@dataclass(frozen=True, slots=True)
+class Served:
+    """What one member serves: its keys, and the peer URLs of the voters and the learners that it lists."""
+
+    keys: Keys
+    voters: Sequence[str]
+    learners: Sequence[str] = ()
+
+
+def follow(recover: Callable[[Flags], Command], flags: Flags = ()) -> list[Command]:
+    """Act as an operator who runs `recover`, and then at most once the command that it prints."""
+    first = recover(flags)
+    printed = re.findall(r"^ +(?:\S+ -m )?requorum recover (.*)", first.output.replace("\\\n", " "), re.MULTILINE)
+    if printed:
+        words, own = shlex.split(printed[-1]), {"-i", "--inventory", "--confirm", "--reports"}
+        flags = tuple(word for before, word in pairwise(["", *words]) if not {before, word} & own) or flags
+    if first.code not in (1, REFUSED) or (first.code == REFUSED and flags == first.flags):
+        return [first]
+    return [first, recover(flags)]
+
+
+def names_blocked_port(command: Command, blocked: Sequence[Host]) -> bool:
+    """Return whether a refusal names each blocked host in a paragraph about the peer port."""
+    text = re.sub(r".*reachable +etcd state.*\n( .*\n)*", "", command.output)  # the survey lists every host
+    about = " ".join(paragraph for paragraph in text.split("\n\n") if re.search(r"\b2380\b", paragraph))
+    return command.code == REFUSED and all(host.short in about or host.address in about for host in blocked)
+
+
+def required_keys(written: Written, flags: Flags) -> Keys:
+    """Return the keys that must be there after commands with these flags."""
+    words = [part for flag in flags for part in flag.split("=", 1)]
+    if "--accept-loss" not in words:
+        return written.acknowledged | {key: value for keys in written.held.values() for key, value in keys.items()}
+    survivors = [value.split(".")[0] for flag, value in pairwise(words) if flag == "--survivor"]
+    # Some host always has the keys, so advice to keep an empty one excuses nothing.
+    return (written.held.get(survivors[-1]) if survivors else None) or written.acknowledged
+
+
+def find_faults(
+    served: Mapping[Host, Served], required: Keys, off: Sequence[Host], voters: Sequence[Host]
+) -> list[str]:
+    """Return why the cluster is not whole. A host that is `off` may stay listed, and a learner may stay a learner."""
+    faults = []
+    expected, optional = sorted(host.peer_url for host in served), {host.peer_url for host in off}
+    for host, one in served.items():
+        listed = sorted(url for url in (*one.voters, *one.learners) if url not in optional)
+        if listed != expected:
+            faults.append(f"{host.short} lists the members {', '.join(listed)}")
+        if host in voters and host.peer_url in one.learners:
+            faults.append(f"{host.short} is only a learner")
+        if missing := [key for key, value in required.items() if one.keys.get(key) != value]:
+            faults.append(f"{host.short} lacks {len(missing)} acknowledged write(s), such as {missing[0]}")
+    if any(one.keys != other.keys for one, other in pairwise(served.values())):
+        faults.append("the members have different keys")
+    return faults
+
+
+def classify(commands: Sequence[Command], faults: Sequence[str], *, had_outside_cause: bool) -> Outcome:
+    """Return the outcome of a seed that was built."""
+    if faults or commands[-1].code != 0:
+        return Outcome.FAILED
+    if had_outside_cause:
+        return Outcome.OUTSIDE
+    if len(commands) > 1:
+        return Outcome.TWO
+    return Outcome.HEALED if re.search(r"^HEALTHY\b", commands[0].output, re.MULTILINE) else Outcome.ONE
+
+
+def tabulate(outcomes: Mapping[int, Outcome]) -> str:
+    """Return a table with the number and the seeds of each outcome."""
+    rows = [f"{'outcome':<24} count  seeds"]
+    for outcome in Outcome:
+        seeds = [str(seed) for seed in sorted(outcomes) if outcomes[seed] is outcome]
+        rows.append(f"{outcome.value:<24} {len(seeds):>5}  {','.join(seeds)}".rstrip())
+    return "\n".join(rows)

@@ -1,0 +1,196 @@
+"""Draw a cluster and its faults from a seed. At least one reachable voter always keeps the cluster's keys."""
+
+from __future__ import annotations
+
+import random
+import re
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from lab.errors import LabError
+from lab.spec import Spec
+
+T = TypeVar("T")
+
+FAULTS = {
+    "ok": "has no fault of its own",
+    "stopped": "etcd is stopped",
+    "off": "has no power",
+    "lagging": "was down during the last writes",
+    "frozen": "etcd hangs",
+    "empty": "lost its data",
+    "root-owned": "its data belongs to root",
+    "no-db": "lost its database",
+    "no-wal": "lost its WAL",
+    "no-snap": "lost its Raft snapshots",
+    "zero-db": "its database has no bytes",
+    "short-db": "its database is truncated",
+    "no-meta": "its database lost both meta pages",
+    "wal-crc": "a WAL record is damaged",
+    "forced": "has force-new-cluster in its settings",
+    "forced-once": "was forced by hand",
+    "forced-written": "was forced by hand, and then took writes",
+    "clone": "has a copy of another member's data",
+    "swapped": "exchanged its data with another host",
+    "restored": "was restored by hand, with the default names",
+    "restored-named": "was restored by hand, with the proper names",
+    "removed": "was removed from the member list",
+    "bootstrapped": "was emptied, and bootstrapped a cluster of its own",
+    "reverted": "its disk was reverted to an earlier state",
+    "corrupt": "has a wrong value, and the CORRUPT alarm",
+    "blocked": "its peer port is blocked",
+}
+FORCED = ("forced", "forced-once", "forced-written")
+RESTORED = ("restored", "restored-named")
+WITH_KEYS = ("ok", "stopped", "frozen", "root-owned", "no-wal", "no-snap", "wal-crc", "swapped", "blocked", *FORCED)
+"""After these faults, a host is reachable and its database has all keys."""
+
+# The values of these tables are weights.
+_ORDINARY = {"ok": 3, "stopped": 3, "off": 4, "empty": 5, "lagging": 2, "frozen": 2, "root-owned": 1}
+_DAMAGE = dict.fromkeys(("no-db", "no-wal", "no-snap", "zero-db", "short-db", "no-meta", "wal-crc"), 1)
+_IDENTITY = dict.fromkeys((*FORCED, *RESTORED, "clone", "swapped", "removed", "bootstrapped", "reverted"), 1)
+_KEEPER = {"ok": 14, "stopped": 3, "frozen": 2, "root-owned": 1}
+_MAIN_FAULTS = {
+    "ordinary": {"empty": 7, "off": 6, "stopped": 3, "frozen": 3, "lagging": 2, "root-owned": 2},
+    "damage": _DAMAGE | {"no-db": 2, "no-wal": 2, "wal-crc": 2},
+    "identity": _IDENTITY | {"forced-written": 2, "all restored": 1},
+    "settings": {"scheme": 2, "address": 2, "peer port": 1, "name": 1, "name and address": 1},
+    "alarm": {"NOSPACE": 2, "CORRUPT": 2, "both": 1},
+    "network": {"blocked": 3},
+}
+_LAYOUTS = {"openshift": 6, "debian": 6, "yaml": 2, "flags": 1, "kubespray": 1, "environment": 1, "mixed": 1}
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """A cluster and what has happened to it. Hosts are given by their index.
+
+    Attributes:
+        spec: the lab.
+        faults: a key of FAULTS for each host.
+        has_learner: the last member is a learner.
+        has_auth: etcd's authentication is enabled.
+        is_full: the NOSPACE alarm is raised.
+        setting: what was changed in the settings of the hosts in `changed`, but not in the member list.
+    """
+
+    spec: Spec
+    faults: tuple[str, ...]
+    has_learner: bool = False
+    has_auth: bool = False
+    is_full: bool = False
+    setting: str = ""
+    changed: tuple[int, ...] = ()
+
+    @property
+    def voters(self) -> tuple[str, ...]:
+        """The faults of the voting members."""
+        return self.faults[:-1] if self.has_learner else self.faults
+
+    @property
+    def quorum(self) -> int:
+        """The number of voters that a write needs."""
+        return len(self.voters) // 2 + 1
+
+    @property
+    def is_all_restored(self) -> bool:
+        """Whether every host was restored by hand. The snapshot then has all keys; otherwise it lacks the last ones."""
+        return set(self.faults) <= set(RESTORED)
+
+    def describe(self) -> str:
+        """Return a line about the cluster, and a line for each host."""
+        spec = self.spec
+        traits = [f"{spec.members} member{'s' * (spec.members > 1)}", spec.release, f"layout {spec.layout}"]
+        traits += ["no TLS" if spec.layout == "debian" else "TLS"]
+        traits += ["authentication"] * self.has_auth + ["NOSPACE alarm"] * self.is_full
+        lines = [", ".join(traits)]
+        for index, fault in enumerate(self.faults):
+            notes = [FAULTS[fault]] + ["is a learner"] * (index == len(self.voters))
+            notes += [f"has a new {self.setting}"] * (index in self.changed)
+            lines.append(f"  etcd-{index}  {fault:<14}  {'; '.join(notes)}")
+        return "\n".join(lines)
+
+
+def parse_seeds(text: str) -> list[int]:
+    """Return the seeds in a text such as `7`, `1-60` or `3,10-12`. Raises LabError if it has another form."""
+    seeds: list[int] = []
+    for part in text.split(","):
+        found = re.fullmatch(r"([0-9]{1,18})(?:-([0-9]{1,18}))?", part)
+        span = range(int(found[1]), int(found[2] or found[1]) + 1) if found else range(0)
+        if not 0 < len(span) <= 10_000:
+            raise LabError(f"--random {text!r}: give seeds such as 7, 1-60 or 3,10-12, with up to 10,000 in a range")
+        seeds += span
+    return list(dict.fromkeys(seeds))
+
+
+def draw(seed: int) -> Situation:
+    """Return the situation of a seed. The main faults take turns, so any 60 consecutive seeds have them all."""
+    source = random.Random(seed)
+    turns = [(kind, main) for kind, table in _MAIN_FAULTS.items() for main in Counter(table).elements()]
+    kind, main = turns[seed * 37 % len(turns)]  # the stride gives neighbouring seeds different kinds
+    while True:
+        situation = _draw_faults(source, _draw_cluster(source), kind, main)
+        if _is_possible(situation):
+            return situation
+
+
+def _pick(source: random.Random, weights: Mapping[T, int]) -> T:
+    """Choose by weight. Only `random()` is guaranteed to give the same sequence in every Python version."""
+    pool = list(Counter(weights).elements())
+    return pool[int(source.random() * len(pool))]
+
+
+def _draw_cluster(source: random.Random) -> Situation:
+    members = _pick(source, {3: 14, 1: 3, 2: 2, 4: 1, 5: 2})
+    release = _pick(source, {"trixie": 7, "bookworm": 2, "bullseye": 1})
+    spec = Spec(members=members, release=release, layout=_pick(source, _LAYOUTS))
+    extra = _pick(source, {"": 6, "auth": 1, "learner": int(members > 1 and release != "bullseye")})
+    return Situation(spec, ("ok",) * members, has_learner=extra == "learner", has_auth=extra == "auth")
+
+
+def _draw_faults(source: random.Random, cluster: Situation, kind: str, main: str) -> Situation:
+    """Give one host the main fault, let another keep its data, and draw the faults of the rest."""
+    count = cluster.spec.members
+    order = sorted(range(count), key=lambda _: source.random())
+    target, keeper = order[0], order[-1]
+    others = {"ordinary": _ORDINARY, "damage": _ORDINARY | _DAMAGE, "identity": _ORDINARY | _IDENTITY | {"ok": 20}}
+    faults = [_pick(source, others.get(kind, _ORDINARY | {"ok": 35})) for _ in order]
+    faults[keeper] = _pick(source, _KEEPER) if kind in others else "ok"
+    if kind == "settings":
+        is_everywhere = main in ("scheme", "name and address") or source.random() < 0.6
+        cluster = replace(cluster, setting=main, changed=tuple(range(count)) if is_everywhere else (target,))
+        faults[target] = "ok"
+        if main == "name and address":  # one member's data was moved to a set of new hosts
+            faults = ["ok" if index == keeper else "empty" for index in range(count)]
+    elif kind == "alarm":
+        cluster = replace(cluster, is_full=main != "CORRUPT")
+        if main != "NOSPACE":
+            faults[target] = "corrupt"
+    elif kind == "network":
+        for index in order[: _pick(source, {1: 1, count // 2 + 1: 2})]:
+            faults[index] = "blocked"
+    elif main == "all restored":
+        faults = ["restored"] * count
+    else:
+        for index in order[: 2 if main == "swapped" else 1]:
+            faults[index] = main
+    return replace(cluster, faults=tuple(faults))
+
+
+def _is_possible(situation: Situation) -> bool:
+    """Return whether the situation can be built, has a fault, and leaves the keys on some voter."""
+    faults, voters = situation.faults, situation.voters
+    conditions = (
+        situation.is_all_restored or any(fault in WITH_KEYS for fault in voters),
+        not set(faults) <= {"ok", "lagging"} or situation.is_full or situation.setting,
+        sum(fault not in ("lagging", "removed") for fault in voters) >= situation.quorum,
+        faults.count("swapped") in (0, 2),
+        "blocked" not in faults or "ok" in voters,
+        "root-owned" not in faults or situation.spec.layout not in ("flags", "kubespray", "mixed"),  # etcd is root
+        # The alarm is raised through the gateway, which takes no client certificate under authentication.
+        "corrupt" not in faults or (len(voters) >= 3 and not situation.has_auth and "lagging" not in faults),
+        not situation.has_learner or faults[-1] not in (*FORCED, "corrupt", "swapped"),
+    )
+    return all(conditions)
