@@ -12,7 +12,14 @@ from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.lineage import host_of, own_id
-from requorum.diagnosis.verdict.unreachable import Survey, is_name_of, known_members, name_for_flag, reached_hosts
+from requorum.diagnosis.verdict.unreachable import (
+    Survey,
+    expected_host,
+    is_name_of,
+    known_members,
+    name_for_flag,
+    reached_hosts,
+)
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
@@ -98,8 +105,16 @@ def recall_decisions(
 
 def _hostless(inventory: Inventory, survey: Survey) -> list[Member | DbMember]:
     """Return the members whose listed hosts are not in the inventory, even if their data has been brought to one that is."""
-    moved = ("", *(facts.name for facts in reached_hosts(survey) if facts.move and facts.move.old))
-    return [one for one in known_members(reached_hosts(survey)) if host_of(one, inventory, survey) in moved]
+    reached = reached_hosts(survey)
+    moved = ("", *(facts.name for facts in reached if facts.move and facts.move.old))
+    copied = {own_id(f) for f in reached} - {
+        one.id for one in known_members(reached) for f in reached if set(one.peer_urls) & set(f.conf.peer_urls)
+    }
+    return [
+        one
+        for one in known_members(reached)
+        if host_of(one, inventory, survey) in moved or (one.id in copied and not expected_host(one, inventory))
+    ]
 
 
 def _members_named(name: str, inventory: Inventory, survey: Survey) -> list[HostSeen]:

@@ -50,6 +50,11 @@ class History:
         return min(self.hosts, key=is_damaged)
 
     @property
+    def voter(self) -> HostFacts | None:
+        """The best host that can be the survivor; None if there are only learners, removed members and damaged data."""
+        return next((f for f in self.hosts if own_id(f) in voter_ids(f) and not is_damaged(f)), None)
+
+    @property
     def names(self) -> tuple[str, ...]:
         """The names of the hosts, sorted."""
         return tuple(sorted(facts.name for facts in self.hosts))
@@ -175,6 +180,9 @@ def _obstacles(history: History, facts: HostFacts, *, can_compare: bool) -> Iter
         return
     if has_alarm(newest, CORRUPT):
         yield f"The CORRUPT alarm is raised, so {name} may have other data than {newest.name}."
+    is_level = data.consistent_index == newest.data.consistent_index and not newest.data.error
+    if can_compare and is_level and data.revision != newest.data.revision:
+        yield f"{newest.name} and {name} have applied the same entries, but one of them has skipped a write."
     # No member is added or promoted without the only voter. A member that was removed since will not be started.
     known, later = ({(m.id, m.is_learner) for m in one.eventual_members} for one in (data, newest.data))
     is_listed = data.node_id in {member_id for member_id, _ in later}

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from requorum.diagnosis.assessment.histories import has_history, identity, voter_ids
+from requorum.diagnosis.assessment.histories import has_history, identity, is_damaged, voter_ids
 from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Means, recorded_details
 from requorum.diagnosis.assessment.origins import is_blank
 from requorum.diagnosis.assessment.selection import Selection, select_history
@@ -178,7 +178,9 @@ def _find_fault(
             return ""
         is_redundant = _is_in_quorum(facts, data, healthy) if healthy else _is_on_disk(facts, data, current, sound)
         flags = inventory.decisions
-        is_given_up = flags.accept_loss and flags.survivor in (*(f.name for f in healthy), *(c.name for c in sound))
+        is_given_up = flags.accept_loss and flags.survivor in [
+            f.name for f in current if has_history(f) and not is_damaged(f)
+        ]
         return UNREADABLE if is_redundant else GIVEN_UP if is_given_up else ""
     # If peers contradict the newest data, it is they who may be wrong.
     if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):

@@ -118,7 +118,13 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
         earlier = []
     hosts = _undecided_hosts(inventory, [facts for facts in reached if facts not in earlier])
     owners = {facts.name: find_owner(facts, reached, inventory) for facts in hosts if not facts.forced_by_marker}
-    histories = group_by_history(hosts, owners, can_compare=means.compare is not None)
+    # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
+    is_disputed = any(
+        f.api.is_healthy and (has_alarm(f, CORRUPT) or (f.agreement and f.agreement.differences)) for f in hosts
+    )
+    alone = [facts for facts in hosts if is_disputed and facts.name == typed and not facts.api.is_healthy]
+    histories = group_by_history([f for f in hosts if f not in alone], owners, can_compare=means.compare is not None)
+    histories += group_by_history(alone, owners)
     if not histories:
         return Selection(settled=tuple(earlier))
     keeping = partial(compare_histories, histories=histories, compare=means.compare)
@@ -138,10 +144,10 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     if not unrelated and (is_decided or not (needs_choice or found.losing)):
         return found
     best = _recommend(inventory, originals, keeping)
-    name = named if chosen and named else kept.best.name
+    name = named if chosen and named else (kept.voter or kept.best).name
     flags = Decisions(survivor=name, accept_loss=bool(found.losing), replace=unrelated)
     why = "No history is known to contain the others." if keeping(best).losing else "It has every write of the others."
-    advice = f"The recommended survivor is {name if best is kept else best.best.name}. {why}"
+    advice = f"The recommended survivor is {name if best is kept else (best.voter or best.best).name}. {why}"
     return replace(found, problems=(ask_for_choice(found, flags, "" if earlier else advice),))
 
 
@@ -210,7 +216,7 @@ def _recommend(inventory: Inventory, histories: Sequence[History], keeping: part
     unwanted = {host.name for host in inventory.etcd.hosts if host.lost or host.replace}
     wanted = [one for one in histories if not unwanted.issuperset(one.names)] or histories
     in_order = sorted(wanted, key=lambda h: (h.is_copy, not h.is_serving, -revision_of(h.best), -len(h.hosts)))
-    sound = [one for one in in_order if not is_damaged(one.best)] or in_order
+    sound = sorted((h for h in in_order if not is_damaged(h.best)), key=lambda h: h.voter is None) or in_order
     complete = next((one for one in sound if not keeping(one).losing), None)
     return complete or max(sound, key=lambda one: (revision_of(one.best), one.is_serving, -len(keeping(one).losing)))
 

@@ -42,13 +42,18 @@ class _Record(NamedTuple):
 
 
 def compare_members(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
-    """Return the healthy members' facts with `agreement`; nothing if they are not one cluster or cannot be compared.
+    """Return the healthy members' facts with `agreement`, except for those that cannot be compared within their cluster."""
+    clusters: dict[object, dict[str, HostFacts]] = {}
+    for name, facts in reached.items():
+        if facts.api.is_healthy and len(facts.members) > 1:
+            clusters.setdefault((facts.cluster_id, frozenset(m.id for m in facts.members)), {})[name] = facts
+    return {name: facts for one in clusters.values() for name, facts in _compare_cluster(remotes, one).items()}
 
-    A difference counts only if it is found twice, because a compaction can spoil a hash.
-    """
-    statuses = {name: f.api.status for name, f in reached.items() if f.api.is_healthy and f.api.status}
-    clusters = {(one.cluster_id, frozenset(m.id for m in reached[name].members)) for name, one in statuses.items()}
-    if len(statuses) < 2 or len(clusters) > 1:
+
+def _compare_cluster(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+    """Group the members. A difference counts only if it is found twice, because a compaction can spoil a hash."""
+    statuses = {name: facts.api.status for name, facts in reached.items() if facts.api.status}
+    if len(statuses) < 2:
         return {}
     members, earlier = _Members(remotes, reached), None
     now = {name: status.revision for name, status in statuses.items()}

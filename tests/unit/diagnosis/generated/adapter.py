@@ -34,6 +34,11 @@ class Outcome:
     joiners: tuple[str, ...] = ()
     removals: tuple[int, ...] = ()
 
+    @property
+    def salvages(self) -> bool:
+        """The run goes on to salvage data that cannot be forced. The fake hosts have no files for that."""
+        return self.codes == ("no-eligible-survivor", "nothing-to-replay")
+
 
 @lru_cache(maxsize=4096)
 def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:

@@ -15,13 +15,14 @@ from zlib import crc32
 
 import pytest
 
+from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine import patroni
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.replay.replayer import Replayer
 from requorum.engine.snapshots import search
 from requorum.engine.snapshots.file import SnapshotError
-from requorum.engine.survey import histories, usage
+from requorum.engine.survey import histories, surveyor, usage
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
@@ -33,6 +34,7 @@ from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from requorum.facts import ports
+from requorum.facts.activity import Activity
 from requorum.facts.api import Api, Hash, Member, MemberList, Status
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
@@ -73,6 +75,9 @@ def fake_hosts(world: World) -> Iterator[None]:
         (Surveyor, "again", lambda _, facts, *names: fake.facts(facts.name)),
         (Surveyor, "data", lambda _, facts: fake.data(facts.name)),
         (Surveyor, "crash", lambda _, facts: fake.crash(facts.name)),
+        (surveyor, "observe", lambda _, facts: Activity(facts.processes[0]) if facts.processes else None),
+        (surveyor, "probe_members", lambda *_: {}),  # The network is intact.
+        (surveyor, "locate_member", _locate),
         (Surveyor, "leader_lost", lambda _, facts: None),
         (
             histories,
@@ -128,7 +133,12 @@ class FakeHosts:
             api=api,
             unit=unit,
             conf=builders.conf(host.address, [host.address] if is_alone else founders),
-            machine=builders.machine(host.number, has_wal=host.disk is not None, ports=listening),
+            machine=builders.machine(
+                host.number,
+                has_wal=host.disk is not None,
+                ports=listening,
+                addresses=(urlsplit(builders.peer(host.address)).hostname,),
+            ),
         )
 
     def crash(self, name: str) -> Crash | None:
@@ -215,6 +225,10 @@ class FakeHosts:
             members=tuple(map(builders.db_member, _members(disk, host.address))), removed=tuple(peer.id for peer in disk.removed),
             learners=None, auth_enabled=False, alarms=tuple(Alarm(0xA0, kind) for kind in disk.alarms), size=DB_BYTES,
         )  # fmt: skip
+
+
+def _locate(remote: Remote, facts: HostFacts, reached) -> HostFacts:
+    return with_move(facts, remote.host.address, {"localhost": ["127.0.0.1"]}, stalled=is_stalled(reached))
 
 
 def _api(host: Host) -> Api:

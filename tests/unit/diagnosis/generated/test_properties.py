@@ -115,6 +115,13 @@ def has_outside_cause(world: World) -> bool:
     return is_hidden or not any(host.has_usable_data for host in world.hosts)
 
 
+def is_salvage_due(world: World, outcome: Outcome) -> bool:
+    """Return whether the run salvages a host that etcd cannot be forced on. The rehearsals cover what follows."""
+    return outcome.salvages and all(
+        host.kind in ("learner", "removed") for host in named(world, outcome.given.survivor)
+    )
+
+
 def source_of(world: World, outcome: Outcome) -> Host:
     """Return the host whose data the cluster will have: a member that serves, or else the one with the newest log."""
     members = [host for host in named(world, outcome.survivor, *outcome.members) if host.disk]
@@ -146,6 +153,8 @@ def any_usable_host_can_be_chosen(world: World) -> Violations:
     for host in world.reached:
         if host.has_usable_data and not has_outside_cause(world):
             outcome = choose(world, host)
+            if is_salvage_due(world, outcome):
+                continue
             if outcome.codes:
                 yield outcome, "the choice is refused"
             elif not is_whole(world, outcome):
@@ -165,7 +174,7 @@ def two_commands_are_enough(world: World) -> Violations:
         second = follow(world, first)
         if second.given | second.asked != second.given:
             yield second, "the printed command needs a further decision"
-        elif has_outside_cause(world):
+        elif has_outside_cause(world) or is_salvage_due(world, second):
             continue
         elif second.codes and second != first:
             yield second, "the printed command is refused"
@@ -182,6 +191,8 @@ def no_needless_loss_has_to_be_accepted(world: World) -> Violations:
     for first in first_commands(world):
         second = follow(world, first)
         survivors = named(world, second.given.survivor or second.survivor)
+        if is_salvage_due(world, second):  # A member without a vote cannot show that it has every write.
+            continue
         if first.asked.accept_loss and any(
             host.has_usable_data and writes <= set(host.disk.writes) for host in survivors
         ):
