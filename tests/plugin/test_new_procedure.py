@@ -14,8 +14,6 @@ from tests.plugin.small_project import Project
 from tests.unit.builders import name
 
 MODULE = """
-from dataclasses import replace
-
 from requorum.problems import Problem
 from requorum.procedures.repair import Repair
 
@@ -31,12 +29,6 @@ class ClearAlarm(Repair):
 
     def details(self):
         return {"found by": self.run.name}
-
-    def disregard_fault(self, survey):
-        def cleared(facts):
-            return replace(facts, api=replace(facts.api, status=replace(facts.api.status, errors=())))
-
-        return {**survey, **{name: cleared(survey[name]) for name in self.find()}}
 
     def obstacles(self, found):
         return [Problem("all-full", "", "Every member is full.", "Raise the quota.")] * (len(self.work.hosts) == 3)
@@ -111,7 +103,7 @@ def fake_host(number):
     if os.environ["VERDICT"] == "lost":
         facts, status = builders.emptied(number) if number else builders.leaderless(0), replace(status, leader=0)
     if str(number) in json.loads(os.environ["FAULTS"]).get("full", "") and not (HERE / f"made/32 {facts.name}").exists():
-        facts = replace(facts, api=replace(facts.api, status=replace(status, errors=("memberID:1 alarm:NOSPACE",))))
+        facts = replace(facts, api=replace(facts.api, status=replace(status, errors=("memberID:1 alarm:FAKE",))))
     file = HERE / f"marker {facts.name}"
     return replace(facts, marker=marker.parse(file.read_text())) if file.exists() else facts
 
@@ -188,7 +180,7 @@ def test_a_runbook_without_the_steps_neither_begins_nor_resumes_the_repair(proje
     project.run(verdict="healthy", full="1").assert_output(6, "[repair-unknown]", "test_alarm.py")
     for marker in project.folder.glob("marker *"):
         marker.unlink()
-    project.run(verdict="healthy", full="1").assert_output(6, "[alarm-nospace]")
+    project.run(verdict="healthy", full="1").assert_output(0, "There is nothing to do.")
     assert project.applied == [f"31 {name(1)}"]
 
 

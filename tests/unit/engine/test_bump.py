@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from requorum.diagnosis.hazards.divergence import find_divergence
 
 from requorum import operations
+from requorum.diagnosis.assessment.histories import are_contradictory
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.restore.preflight import _highest_revision
@@ -40,7 +40,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.hazards.test_kubeadm_nodes import bare, kubeadm
+from tests.unit.diagnosis.assessment.test_kubeadm_nodes import bare, kubeadm
 
 RECOVERY = recovery_marker().recovery
 STAGING = f"openshift-backup-restore-{RECOVERY}-bump"
@@ -180,8 +180,7 @@ def test_bump_is_recorded_for_a_later_restore(marker: Marker) -> None:
 def test_only_a_removed_member_may_be_behind_by_a_bump(is_removed: bool) -> None:
     old, new = data(1), data(0, ALONE, revision=MARGIN + 60)
     db = replace(new.db, compact_revision=MARGIN + 50, removed=(old.node_id,) * is_removed)
-    problems = find_divergence([(stopped(0), replace(new, db=db)), (stopped(1), old)], may_start=True)
-    assert bool(problems) is not is_removed
+    assert are_contradictory(stopped(0, replace(new, db=db)), stopped(1, old)) is not is_removed
 
 
 def test_staged_data_keeps_the_owner_of_the_data_directory_if_the_unit_runs_as_root(marker: Marker) -> None:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.misplaced_data import chosen_copy, set_aside_command
+from requorum.diagnosis.hazards.misplaced_data import chosen_copy
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import candidates
@@ -248,12 +246,3 @@ def test_copy_is_put_back_only_by_a_flag_without_quorum_and_with_every_host_acco
     assert chosen_copy(chosen, survey(healthy(0), host, healthy(2))) == ""
     assert codes(diagnose(chosen, hosts)) == [("data-not-in-place", name(1))]
     assert codes(diagnose(chosen, survey(emptied(0), host, unreachable(2)))) == [("host-not-declared-lost", name(2))]
-
-
-def test_data_can_be_set_aside_repeatedly(tmp_path: Path) -> None:
-    """An emptied host creates new data every time etcd starts. None of it is lost."""
-    for turn in "123":
-        (tmp_path / "member").mkdir()
-        (tmp_path / "member/db").write_text(turn, encoding="utf-8")
-        subprocess.run(["bash", "-c", set_aside_command(f"{tmp_path}/member")], check=True)
-    assert sorted(path.read_text(encoding="utf-8") for path in tmp_path.glob("openshift-backup-member*/db")) == [*"123"]

@@ -317,12 +317,12 @@ def test_an_emptied_survivor_of_an_earlier_forced_start_joins() -> None:
     ],
     ids=["has-joined-since", "forced-since"],
 )
-def test_data_that_is_younger_than_the_restore_is_still_foreign(host: HostFacts) -> None:
-    assert codes(verdict(restored(0, TWO), restored(1, TWO), host, of=None)) == ["foreign-cluster"]
+def test_data_that_is_younger_than_the_restore_is_another_history(host: HostFacts) -> None:
+    assert codes(verdict(restored(0, TWO), restored(1, TWO), host, of=None)) == ["split-history"]
 
 
 def test_an_unrelated_cluster_on_a_new_host_is_still_foreign() -> None:
-    unrelated = stopped(3, data(3, members(3), cluster=7))
+    unrelated = replace(stopped(3, data(3, members(3), cluster=7)), conf=conf(3, [3]))
     assert codes(verdict(*map(restored, THREE), unrelated, of=None, given=inventory(4))) == ["foreign-cluster"]
 
 

@@ -322,7 +322,7 @@ def test_force_marker_has_no_authority_over_members_that_joined_later(survivor: 
     joined = [facts(n, api=HEALTHY_APIS[n - 1]) if running else stopped(n, AHEAD[n - 1]) for n in (1, 2)]
     found = diagnose(inventory(), survey(alone, *joined))
     assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
-    assert advice(found).count("stop") > 0
+    assert [(one.code, one.decisions.accept_loss) for one in found.problems] == [("split-history", True)]
 
 
 COPY = stopped(0, stored(member(0), members(0), (node(1), node(2)), 90))

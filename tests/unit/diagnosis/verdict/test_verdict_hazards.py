@@ -37,6 +37,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
+from tests.unit.diagnosis.choices import assert_choice
 from tests.unit.diagnosis.messages import advice, codes, proof, text, with_starts
 
 
@@ -54,12 +55,10 @@ def refused(found: Diagnosis, verdict: Verdict, *expected: str) -> None:
 def test_member_data_on_two_hosts_is_refused() -> None:
     """An old backup of member 0 was restored on another host. Taking the copy for the member would lose writes."""
     copy = data(0, last=(2, 60), commit=60, consistent=60, revision=30)
-    found = diagnose(inventory(), survey(stopped(0), stopped(1, copy), emptied(2)))
-    refused(
-        found, Verdict.UNPROVEN, f"{name(0)} and {name(1)} have the data of the same member ({node(0):x})", "at revision 50",
-        "at revision 30", "Find out which host has the member's own data", "Never do this on both hosts",
-        f"If the copy is on {name(1)}, run there:\n  mv ",
-    )  # fmt: skip
+    evidence = f"{name(1)} has the data of the member of {name(0)}."
+    assert_choice(
+        survey(stopped(0), stopped(1, copy), emptied(2)), evidence, keeps=0, discards=[1], code="cloned-member"
+    )
 
 
 @pytest.mark.parametrize(
@@ -67,16 +66,14 @@ def test_member_data_on_two_hosts_is_refused() -> None:
 )
 def test_member_on_two_hosts_is_refused_with_quorum(copy: HostFacts) -> None:
     """A copy that is started writes its own name and URL into the member list, and then crashes repeatedly."""
-    found = diagnose(inventory(), survey(healthy(0), healthy(1), copy))
-    refused(
-        found, Verdict.UNPROVEN, f"{name(0)} and {name(2)} have the data of the same member", f"{name(0)}: It responds."
-    )
+    evidence = f"{name(2)} has the data of the member of {name(0)}."
+    assert_choice(survey(healthy(0), healthy(1), copy), evidence, keeps=0, discards=[2], code="cloned-member")
 
 
 def test_swapped_data_is_not_started() -> None:
-    found = diagnose(inventory(), with_starts(survey(stopped(0), stopped(1, data(2)), stopped(2, data(1)))))
-    refused(found, Verdict.RESTARTABLE, f"--survivor {name(0)}")
-    assert "ETCD_LISTEN_PEER_URLS" not in advice(found)
+    hosts = survey(stopped(0), stopped(1, data(2)), stopped(2, data(1)))
+    evidence = f"{name(1)} has the data of the member of {name(2)}."
+    assert_choice(hosts, evidence, keeps=0, discards=[1, 2], code="cloned-member")
 
 
 OLD, NEW = {32: (2, 111), 64: (2, 222)}, {32: (2, 999)}
@@ -112,7 +109,7 @@ def test_marker_does_not_make_two_clusters_one() -> None:
             stopped(0, data(0, samples=OLD), marker=ours[0]),
             *(stopped(n, data(n, **theirs), marker=ours[n]) for n in (1, 2)),  # type: ignore[arg-type]
         )
-        refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "two clusters with the same IDs", "Do not start")
+        assert_choice(hosts, "have committed different entries at index 32", keeps=1, discards=[0])
 
 
 def test_unwritten_wals_and_those_left_by_a_forced_start_may_differ() -> None:
@@ -147,9 +144,10 @@ def test_data_bootstrapped_by_an_emptied_host_is_never_forced() -> None:
     refused(found, Verdict.UNPROVEN, "WAL contains no writes", "restore the cluster from a snapshot", "by hand")
 
 
-def test_unwritten_wal_with_another_cluster_id_is_a_foreign_cluster() -> None:
+def test_unwritten_wal_with_another_cluster_id_counts_as_empty() -> None:
     other = stopped(1, data(1, cluster=0xC2, revision=1, unwritten=True))
-    refused(diagnose(inventory(), survey(leaderless(0), other, emptied(2))), Verdict.UNPROVEN, "different clusters")
+    found = diagnose(inventory(), survey(leaderless(0), other, emptied(2)))
+    assert (found.verdict, found.acts, found.survivor, found.joiners) == (Verdict.LOST, True, name(0), names(1, 2))
 
 
 @pytest.mark.parametrize("committed", [False, True])
@@ -172,20 +170,14 @@ def test_voter_added_by_the_last_wal_entry_must_be_accounted_for(committed: bool
 @pytest.mark.parametrize("ahead", [{"revision": 51}, {"commit": 101}, {"consistent": 101}])
 def test_quorum_behind_a_stopped_member_is_refused(ahead: dict[str, int]) -> None:
     hosts = survey(stopped(0, data(0, **ahead)), healthy(1), healthy(2))
-    found = diagnose(inventory(), hosts)
-    refused(found, Verdict.UNPROVEN, "is behind a member", f"Do not start etcd on {name(0)}")
+    kept, others = (0, [1, 2]) if "revision" in ahead else (1, [0])
+    assert_choice(hosts, "The running cluster is at revision 50, entry 100.", keeps=kept, discards=others)
 
 
 def test_quorum_in_an_earlier_term_than_a_stopped_member_is_refused() -> None:
     """Emptied hosts have bootstrapped under the old IDs, and have since written as much as the old cluster had."""
     hosts = survey(stopped(0, data(0, last=(7, 90), revision=40)), healthy(1), healthy(2))
-    found = diagnose(inventory(), hosts)
-    refused(
-        found,
-        Verdict.UNPROVEN,
-        "Its WAL ends in term 7, but the cluster is in term 2",
-        f"Do not start etcd on {name(0)}",
-    )
+    assert_choice(hosts, "ends in term 7, but the running cluster is in term 2", keeps=1, discards=[0])
 
 
 def test_member_that_writes_to_its_database_may_have_quorum() -> None:
@@ -214,7 +206,7 @@ def test_marker_does_not_excuse_a_quorum_that_is_behind(fenced: bool) -> None:
         stopped(1, data(1, revision=90), fenced=fenced),
         healthy(2, marker=recovery_marker()),
     )
-    refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "is behind a member", f"Do not start etcd on {name(1)}")
+    assert_choice(hosts, f"{name(1)} is at revision 90", keeps=1, discards=[0, 2])
 
 
 @pytest.mark.parametrize(("host", "may_continue"), [(leaderless, True), (stopped, False)])
@@ -228,8 +220,8 @@ def test_running_learner_of_a_recovery_may_be_ahead_of_the_leader(
 
 
 def test_quorum_next_to_data_of_another_cluster_is_refused() -> None:
-    found = diagnose(inventory(), survey(stopped(0, data(0, cluster=0xC2)), healthy(1), healthy(2)))
-    refused(found, Verdict.UNPROVEN, f"{name(0)} has data of cluster c2", "its own inventory")
+    hosts = survey(stopped(0, data(0, cluster=0xC2)), healthy(1), healthy(2))
+    assert_choice(hosts, f"{name(1)} has data of cluster c1, and {name(0)} of c2.", keeps=1, discards=[0])
 
 
 def test_quorum_replaces_a_member_that_an_emptied_host_bootstrapped() -> None:
@@ -362,13 +354,13 @@ def test_alarms_stop_the_run() -> None:
     full = diagnose(inventory(), survey(alarmed(0, "NOSPACE"), healthy(1), healthy(2)))
     refused(full, Verdict.RESTARTABLE, "NOSPACE", "etcdctl alarm disarm")
     corrupt = diagnose(inventory(), survey(alarmed(0, "CORRUPT"), healthy(1), healthy(2)))
-    refused(corrupt, Verdict.UNPROVEN, "members have different data")
+    refused(corrupt, Verdict.UNPROVEN, "members had different data")
     assert [one.code for one in corrupt.problems] == ["alarm-corrupt"]
 
 
-def test_nospace_is_reported_before_corrupt() -> None:
+def test_corrupt_is_reported_before_nospace() -> None:
     found = diagnose(inventory(), survey(alarmed(0, "CORRUPT"), alarmed(1, "NOSPACE"), healthy(2)))
-    assert (found.verdict, codes(found)) == (Verdict.RESTARTABLE, [("alarm-nospace", "")])
+    assert (found.verdict, codes(found)) == (Verdict.UNPROVEN, [("alarm-corrupt", "")])
 
 
 def test_cluster_that_was_never_written_to_is_flagged() -> None:

@@ -34,6 +34,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.choices import assert_choice, keeping
 from tests.unit.diagnosis.messages import advice, codes, proof, with_starts
 
 
@@ -214,9 +215,8 @@ def test_unproven_while_a_lost_host_refuses_the_login() -> None:
 
 
 def test_unproven_with_data_of_two_clusters() -> None:
-    found = diagnose(inventory(), survey(leaderless(0), leaderless(1, data(1, cluster=0xC2)), emptied(2)))
-    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert f"{name(1)} has data of cluster c2 (revision 50)" in proof(found)
+    hosts = survey(leaderless(0), leaderless(1, data(1, cluster=0xC2)), emptied(2))
+    assert_choice(hosts, f"{name(0)} has data of cluster c1, and {name(1)} of c2.", keeps=0, discards=[1])
 
 
 def test_unproven_when_no_host_can_be_reached() -> None:
@@ -308,8 +308,8 @@ def test_database_of_the_only_remaining_learner_is_pointed_out() -> None:
     )
     assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
     assert f"{name(1)} may have the newest data (revision 70). Leave its data as it is" in advice(found)
-    assert "salvage that data:\n  pytest runbook/ " in advice(found)
-    assert "--to-revision latest" in advice(found)
+    assert "To salvage that data" in advice(found)
+    assert found.problems[0].decisions == keeping(1)
 
 
 def test_learner_does_not_count_for_the_quorum() -> None:

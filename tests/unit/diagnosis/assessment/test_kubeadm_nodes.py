@@ -29,7 +29,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.hazards.test_other_cluster import REFUSAL, bootstrap, new, serving
+from tests.unit.diagnosis.assessment.test_other_cluster import REFUSAL, bootstrap, new, serving
 from tests.unit.diagnosis.messages import advice, codes, proof
 from tests.unit.diagnosis.restore.test_restore import SNAPSHOT
 from tests.unit.pods import pod_unit
@@ -80,7 +80,7 @@ def test_bare_cluster_on_the_first_node_needs_no_inventory_lines(first: HostFact
     found = diagnosed(first, leaderless(survivor, original(survivor)), crashing(3 - survivor))
     assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(survivor))
     assert (found.other_cluster, found.joiners, found.settling) == (names(0), names(0, 3 - survivor), False)
-    assert "No user has written to it. Its data is backed up and moved aside." in found.loss
+    assert f"The other cluster on {name(0)} is discarded. No user has written to it." in found.loss
     assert "accept_loss" not in found.loss
 
 

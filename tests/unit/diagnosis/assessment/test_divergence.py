@@ -6,14 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
 from tests.unit.builders import (
     FIVE,
     THREE,
-    conf,
     data,
     emptied,
     facts,
@@ -33,23 +32,18 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.messages import codes, proof, text, with_starts
+from tests.unit.diagnosis.choices import assert_choice
+from tests.unit.diagnosis.messages import codes, proof, with_starts
 
 OLD = tuple(node(n) for n in (1, 2))
+STILL_RUNNING = "has removed a member that the running cluster still lists."
+STILL_IN_WAL = f"The data of {name(0)} has removed a member that the newer WAL of {name(1)} still lists."
+AHEAD = f"{name(1)} is at revision 150 and has committed entry 200. The running cluster is at revision 50, entry 100."
 
 
 def forced(n: int, *others: int, last: tuple[int, int] = (3, 103)) -> DataDir:
     """Return the data of member n after a forced start has removed the others."""
     return data(n, members(n), last=last, commit=last[1], removed=tuple(node(other) for other in others))
-
-
-def refused(found: Diagnosis, *expected: str) -> None:
-    assert (found.verdict, found.may_continue, found.acts) == (Verdict.UNPROVEN, False, False)
-    output = text(found)
-    assert codes(found)[-1] == ("split-history", "")
-    assert "systemctl start" not in output
-    for one in ("Find out which", *expected):
-        assert one in output
 
 
 def old_quorum(*numbers: int) -> list[HostFacts]:
@@ -69,32 +63,30 @@ def test_recovered_history_is_detected_on_a_host_that_joined_the_survivor(
     joined = data(7, listed, last=(3, 150), commit=150, removed=tuple(node(n) for n in (1, 2, 3, 4)))
     host = given(1, joined, marker=recovery_marker() if marked else None)  # type: ignore[operator]
     hosts = survey(unreachable(0), host, *old_quorum(2, 3, 4))
-    refused(diagnose(inventory(5, lost=lost), hosts), f"The data of {name(1)} (revision 50)", "m2, m3, m4")
+    assert_choice(hosts, f"{name(1)} {STILL_RUNNING}", keeps=2, discards=[1], lost=lost, then_lost=[0])
 
 
 def test_recovered_history_is_detected_on_a_new_host() -> None:
     joined = stopped(3, data(7, members(0, 7), last=(3, 150), commit=150, removed=OLD))
-    refused(diagnose(inventory(4, lost=[0]), survey(unreachable(0), *old_quorum(1, 2), joined)), name(3))
+    assert_choice(survey(unreachable(0), *old_quorum(1, 2), joined), STILL_RUNNING, keeps=1, discards=[3], lost=[0])
 
 
 @pytest.mark.parametrize("behind", [False, True])
 def test_manually_forced_data_next_to_the_old_quorum_is_refused(behind: bool) -> None:
     given = forced(0, 1, 2, last=(3, 90) if behind else (3, 100))
-    refused(
-        diagnose(inventory(), survey(stopped(0, given), *old_quorum(1, 2))),
-        f"The data of {name(0)} (revision 50) has permanently removed m1, m2", f"Do not start etcd on {name(0)}",
-    )  # fmt: skip
+    assert_choice(survey(stopped(0, given), *old_quorum(1, 2)), STILL_RUNNING, keeps=1, discards=[0])
 
 
 def test_unreachable_old_member_does_not_hide_the_split() -> None:
     hosts = survey(stopped(0, forced(0, 1, 2, 3, 4)), unreachable(1), *old_quorum(2, 3, 4))
-    refused(diagnose(inventory(5, lost=[1]), hosts), name(0))
+    assert_choice(hosts, STILL_RUNNING, keeps=2, discards=[0], lost=[1])
 
 
 def test_manually_forced_data_is_refused_when_all_members_are_stopped() -> None:
     later = [stopped(n, data(n, last=(9, 140))) for n in (1, 2)]
-    refused(diagnose(inventory(), survey(stopped(0, forced(0, 1, 2)), *later)), f"on {name(1)} (revision 50)")
-    refused(diagnose(inventory(lost=[2]), survey(stopped(0, forced(0, 1, 2)), later[0], unreachable(2))))
+    alone = stopped(0, forced(0, 1, 2))
+    assert_choice(survey(alone, *later), STILL_IN_WAL, keeps=1, discards=[0])
+    assert_choice(survey(alone, later[0], unreachable(2)), STILL_IN_WAL, keeps=1, discards=[0], lost=[2])
 
 
 def removes(given: DataDir, index: int, *others: int, first: int = 1) -> HostFacts:
@@ -111,11 +103,7 @@ FORCED = forced(0, 1, 2, last=(12, 300))
 def test_manually_forced_data_is_refused_when_its_wal_is_the_newest(given: HostFacts) -> None:
     """It elects itself at every start, so its term is the highest. It must not be started at the others' expense."""
     old = [stopped(n, data(n, last=(5, 125), commit=125, revision=75)) for n in (1, 2)]
-    refused(
-        diagnose(inventory(), survey(given, *old)),
-        f"The data of {name(0)} (revision 50) has permanently removed {name(1)} (revision 75), {name(2)} (revision 75).",
-        f"Do not start etcd on {name(0)}", f"wrote to last: {name(0)} or {name(1)}, {name(2)}",
-    )  # fmt: skip
+    assert_choice(survey(given, *old), "which continued without knowing of that", keeps=1, discards=[0])
     behind = [stopped(n, data(n)) for n in (1, 2)]
     assert diagnose(inventory(), survey(given, *behind)).verdict is Verdict.RESTARTABLE
 
@@ -129,8 +117,8 @@ def test_member_removed_by_a_quorum_is_ignored_even_with_a_higher_revision() -> 
 
 def test_emptied_hosts_that_removed_the_member_with_data_were_never_its_cluster() -> None:
     bootstrapped = removes(replace(FORCED, samples={9: (2, 1)}), 20, 1, 2)
-    found = diagnose(inventory(), survey(bootstrapped, stopped(1, data(1, samples={9: (2, 2)})), emptied(2)))
-    assert (found.verdict, codes(found)) == (Verdict.UNPROVEN, [("reused-cluster-ids", "")])
+    hosts = survey(bootstrapped, stopped(1, data(1, samples={9: (2, 2)})), emptied(2))
+    assert_choice(hosts, "have committed different entries at index 9", keeps=0, discards=[1])
 
 
 def test_earlier_leader_may_lack_what_was_committed_after_its_term() -> None:
@@ -149,13 +137,8 @@ def test_wal_of_a_later_term_must_contain_what_was_committed_before() -> None:
     """Emptied hosts have bootstrapped a cluster with a higher term. It must not be chosen as the survivor."""
     bootstrapped = data(1, members(*FIVE), last=(9, 50), commit=50, consistent=50, revision=20)
     given = survey(stopped(0, data(0, members(*FIVE))), stopped(1, bootstrapped), *(unreachable(n) for n in (2, 3, 4)))
-    found = diagnose(inventory(5, lost=[2, 3, 4]), given)
-    assert found.problems[0].code == "diverged-data"
-    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert (
-        f"{name(0)} has committed entry 99. The WAL of {name(1)} is from a later term, but ends before"
-        in found.proof[0]
-    )
+    evidence = f"{name(0)} has committed entry 99. The WAL of {name(1)} is from a later term, but ends before"
+    assert_choice(given, evidence, keeps=0, discards=[1], lost=[2, 3, 4])
 
 
 def test_every_voter_added_by_the_last_wal_entries_is_reported() -> None:
@@ -164,9 +147,6 @@ def test_every_voter_added_by_the_last_wal_entries_is_reported() -> None:
     given = data(0, last=(2, 103), changes=added)
     found = diagnose(inventory(lost=[1, 2]), survey(stopped(0, given), unreachable(1), unreachable(2)))
     assert [line.partition(" to ")[0] for line in found.advice] == ["Add the host of m3", "Add the host of m4"]
-
-
-ASIDE = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-backup-member"
 
 
 # A manually forced member that is running
@@ -178,15 +158,7 @@ def ahead(n: int) -> HostFacts:
 
 def test_running_manually_forced_member_is_refused_if_the_removed_have_more() -> None:
     """An operator forced a member that was behind and then restarted it normally. Nothing else shows that."""
-    found = diagnose(inventory(), survey(healthy(0, members(0)), ahead(1), ahead(2)))
-    refused(
-        found, f"{name(1)} is at revision 150 and has committed entry 200", "is at revision 50, entry 100",
-        f"If it is the running cluster, stop etcd on {name(1)}, {name(2)}.",
-        f"On {name(1)}, {name(2)}, move the data aside and keep it:\n  {ASIDE}",
-        f"If it is {name(1)}, {name(2)}, stop and disable etcd on the hosts of the other side",
-    )  # fmt: skip
-    assert found.loss == ""
-    assert found.joiners == ()
+    assert_choice(survey(healthy(0, members(0)), ahead(1), ahead(2)), AHEAD, keeps=1, discards=[0])
 
 
 def test_both_remedies_for_a_manually_forced_member_lead_to_a_recovery() -> None:
@@ -200,8 +172,7 @@ def test_both_remedies_for_a_manually_forced_member_lead_to_a_recovery() -> None
 
 def test_only_removed_members_with_more_data_are_a_second_history() -> None:
     """As far as the data shows, a member with less was removed for good reason."""
-    found = diagnose(inventory(), survey(healthy(0, members(0)), ahead(1), stopped(2)))
-    refused(found, f"your clients wrote to last: {name(1)} or the running cluster")
+    assert_choice(survey(healthy(0, members(0)), ahead(1), stopped(2)), AHEAD, keeps=1, discards=[0, 2])
     assert diagnose(inventory(), survey(healthy(0, members(0)), stopped(1), stopped(2))).acts
 
 
@@ -211,7 +182,8 @@ def test_member_forced_by_a_recovery_may_have_less_data(how: str) -> None:
     if how == "force marker elsewhere":
         listed = members(0, 7, 8)
         joined = [facts(n, api=healthy_api(k, listed, leader=7)) for n, k in ((1, 7), (2, 8))]
-        survivor = replace(stopped(0, data(0, listed), marker=recovery_marker()), forced_by=recovery_marker())
+        own = data(0, listed, removed=(*OLD, node(3)))
+        survivor = replace(stopped(0, own, marker=recovery_marker()), forced_by=recovery_marker())
         assert diagnose(inventory(4), survey(survivor, *joined, ahead(3))).acts
         return
     survivor = healthy(0, members(0), marker=recovery_marker() if how == "marked" else None)
@@ -222,10 +194,8 @@ def test_member_forced_by_a_recovery_may_have_less_data(how: str) -> None:
 def test_marker_of_a_recovery_that_forces_no_member_does_not_settle_a_split() -> None:
     """It began on a manually forced member while the others were unreachable. Now they are back."""
     survivor = healthy(0, members(0), marker=replace(recovery_marker(), forces=False))
-    refused(diagnose(inventory(), survey(survivor, ahead(1), ahead(2))), f"{name(1)} is at revision 150")
-    found = diagnose(inventory(), survey(survivor, *old_quorum(1, 2)))
-    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert codes(found) == [("member-lists-differ", "")]
+    assert_choice(survey(survivor, ahead(1), ahead(2)), AHEAD, keeps=1, discards=[0])
+    assert_choice(survey(survivor, *old_quorum(1, 2)), "has dropped the member of", keeps=1, discards=[0])
 
 
 def test_old_members_without_later_writes_are_not_a_second_history() -> None:
@@ -252,7 +222,8 @@ def test_two_survivors_of_one_recovery_are_refused(ends: tuple[int, int], runnin
     own = recovery_marker(1)
     second = healthy(1, members(1), marker=own) if running else stopped(1, forced(1, 0, 2, last=(4, 120)), marker=own)
     hosts = survey(first, replace(second, forced_by=own), emptied(2, marker=own))
-    refused(diagnose(inventory(), hosts), name(0))
+    kept, other = (1, 0) if running or ends < (4, 120) else (0, 1)
+    assert_choice(hosts, f"{name(other)} has removed a member", keeps=kept, discards=[other], then_lost=[other])
 
 
 def test_removal_by_a_quorum_is_not_a_second_history() -> None:
@@ -279,43 +250,6 @@ def test_removal_that_only_a_recovery_committed_does_not_count() -> None:
     assert diagnose(inventory(), survey(own, *later)).verdict is Verdict.RESTARTABLE
 
 
-# What to move aside if the WAL has its own directory
-
-ASIDE_WITH_WAL = f"  {ASIDE}\nAlso move the contents of /srv/wal into /var/lib/etcd/openshift-backup-log"
-
-
-def with_wal_dir(host: HostFacts, n: int) -> HostFacts:
-    return replace(host, conf=conf(n, ETCD_WAL_DIR="/srv/wal/"))
-
-
-def test_wal_in_its_own_directory_is_moved_aside_too() -> None:
-    given = with_wal_dir(stopped(0, forced(0, 1, 2)), 0)
-    refused(
-        diagnose(inventory(), survey(given, *old_quorum(1, 2))),
-        f"On {name(0)}, move the data aside and keep it:\n{ASIDE_WITH_WAL}",
-    )
-
-
-def test_wal_next_to_the_member_directory_is_moved_aside_too() -> None:
-    given = replace(stopped(0, forced(0, 1, 2)), conf=conf(0, ETCD_WAL_DIR="/var/lib/etcd/wal"))
-    wal = "Also move the contents of /var/lib/etcd/wal into /var/lib/etcd/openshift-backup-log"
-    refused(diagnose(inventory(), survey(given, *old_quorum(1, 2))), f"{ASIDE}\n{wal}")
-
-
-def test_wal_directories_are_moved_aside_when_emptied_hosts_bootstrapped() -> None:
-    ahead = with_wal_dir(stopped(0, data(0, revision=90)), 0)
-    output = "\n".join(diagnose(inventory(), survey(ahead, *old_quorum(1, 2))).advice)
-    assert f"{name(0)} that do not have your data, run:\n{ASIDE_WITH_WAL}" in output
-    assert f"{name(1)}, {name(2)} that do not have your data, run:\n  {ASIDE}\nThen" in output
-    two = [stopped(n, data(n, samples={50: (2, n)})) for n in (0, 1)]
-    output = "\n".join(diagnose(inventory(), survey(with_wal_dir(two[0], 0), two[1], unreachable(2))).advice)
-    assert "Find out which hosts have your data" in output
-    assert f"{name(0)} that do not have your data, run:\n{ASIDE_WITH_WAL}" in output
-    other = replace(two[0], conf=conf(0, ETCD_DATA_DIR="/srv/etcd"))
-    output = "\n".join(diagnose(inventory(), survey(other, two[1], unreachable(2))).advice)
-    assert "run:\n  mv --backup=numbered -T /srv/etcd/member /srv/etcd/openshift-backup-member" in output
-
-
 # A restore under the same URLs and token gives the initial members their old IDs again
 
 BOOTSTRAP_ENTRIES = tuple(ConfChange(n + 1, "add", node(n), f"m{n}", (peer(n),)) for n in THREE)
@@ -338,7 +272,7 @@ def test_split_of_a_restored_cluster_is_still_detected() -> None:
     later = [
         stopped(n, replace(RESTORED[n], log=data(n, last=(9, 140), changes=BOOTSTRAP_ENTRIES).log)) for n in (1, 2)
     ]
-    refused(diagnose(inventory(), survey(stopped(0, apart), *later)), f"on {name(1)} (revision 50)")
+    assert_choice(survey(stopped(0, apart), *later), STILL_IN_WAL, keeps=1, discards=[0])
 
 
 def test_old_members_in_a_restored_database_do_not_count() -> None:

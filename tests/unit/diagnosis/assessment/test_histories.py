@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.histories import find_contenders, group_by_history, is_contained
+from requorum.diagnosis.assessment.histories import find_contenders, group_by_history, identity, is_contained
+from requorum.diagnosis.assessment.means import HISTORIES
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import unreadable
@@ -21,9 +23,11 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import RepairWork
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.registry import means_of
 from tests.unit.builders import data, healthy, inventory, members, name, names, node, recovery_marker, stopped, survey
+from tests.unit.diagnosis.choices import decided, keeping
 
 States = dict[int, dict[bytes, bytes]]
 """A host's keys at each revision that it has not compacted."""
@@ -120,3 +124,35 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
 def test_history_that_contains_the_others_is_recommended(decide: Decide) -> None:
     found = decide(stopped(1), SURVIVOR | {51: OLD})
     assert found.problems[0].decisions == Decisions(survivor=name(1))
+
+
+def interrupted(*, cluster: int = 7, fenced: bool = True, is_forced: bool = False) -> Survey:
+    """Return the hosts of a run that has recorded that it keeps host 0, and discards cluster 7 on host 1."""
+    recorded = ((name(1), identity(stopped(1, data(1, cluster=7)))),)
+    marker = replace(recovery_marker(), repairs=(RepairWork(HISTORIES, names(1), recorded),))
+    kept = replace(forced(0), forced_by=marker) if is_forced else stopped(0, data(0, members(0, 1)))
+    other = stopped(1, data(1, members(0, 1), cluster=cluster, revision=70), marker=marker, fenced=fenced)
+    return survey(replace(kept, marker=marker), other)
+
+
+def test_resumed_run_keeps_the_recorded_choice_although_the_other_history_has_more() -> None:
+    assert decided(interrupted(), Decisions()).problems[0].decisions == keeping(0)
+    found = decided(interrupted(), keeping(0))
+    assert (found.acts, found.survivor, found.other_cluster) == (True, name(0), names(1))
+
+
+def test_recorded_discard_is_final_after_the_forced_start_only_while_the_host_is_fenced() -> None:
+    found = decided(interrupted(is_forced=True), Decisions())
+    assert (found.acts, found.other_cluster) == (True, names(1))
+    assert decided(interrupted(is_forced=True, fenced=False), Decisions()).problems[0].decisions == keeping(0)
+
+
+def test_record_does_not_cover_other_data_on_the_same_host() -> None:
+    assert decided(interrupted(cluster=8), Decisions()).problems[0].decisions == keeping(1)
+    assert not decided(interrupted(cluster=8, is_forced=True), Decisions()).may_continue
+
+
+def test_operator_can_choose_again() -> None:
+    assert not decided(interrupted(), Decisions(survivor=name(1))).may_continue
+    found = decided(interrupted(), keeping(1))
+    assert (found.acts, found.survivor, found.other_cluster) == (True, name(1), names(0))

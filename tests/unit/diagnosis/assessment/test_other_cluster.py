@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.hosts import without_given_up
 from requorum.diagnosis.assessment.origins import has_bootstrapped_since
 from requorum.diagnosis.rollback import member_lines, plan_rollback
@@ -18,6 +19,7 @@ from requorum.operations.marker import marker_for
 from tests.unit.builders import (
     CLUSTER,
     THREE,
+    conf,
     data,
     emptied,
     healthy,
@@ -33,6 +35,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.choices import assert_choice, decided, keeping
 from tests.unit.diagnosis.messages import advice, codes, proof
 
 ACCEPTING = inventory(survivor=0, accept_loss=True)
@@ -70,13 +73,30 @@ def others(revision: int = 3) -> list[HostFacts]:
     return [serving(n, new(n, revision=revision)) for n in (1, 2)]
 
 
-@pytest.mark.parametrize("revision", [1, 3, 500])
+@pytest.mark.parametrize("revision", [3, 500])
 def test_refusal_prints_the_two_flags_however_far_the_other_cluster_is(revision: int) -> None:
-    found = diagnose(inventory(), survey(stopped(0, old(0)), *others(revision)))
-    assert (found.verdict, found.may_continue, codes(found)[0]) == (Verdict.UNPROVEN, False, REFUSAL)
-    assert f"--survivor {name(0)} --accept-loss" in advice(found)
-    assert f"Members: m0, m1, m2. Revision: {revision}. Keys: 2." in proof(found)
-    assert "systemctl start" not in advice(found)
+    evidence = f"{name(1)} lost its data and has bootstrapped another cluster."
+    assert_choice(survey(stopped(0, old(0)), *others(revision)), evidence, keeps=0, discards=[1, 2], code=REFUSAL[0])
+
+
+def test_blank_cluster_is_discarded_without_a_decision() -> None:
+    found = diagnose(inventory(), survey(stopped(0, old(0)), *others(revision=1)))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(0))
+    assert found.other_cluster == found.stopped_after_abort == names(1, 2)
+    assert "No user has written to it." in found.loss
+
+
+def test_blank_cluster_is_never_chosen() -> None:
+    found = decided(survey(stopped(0, old(0)), *others(revision=1)), keeping(1))
+    assert (found.may_continue, found.other_cluster) == (False, names(1, 2))
+
+
+def test_only_flags_choose_a_bootstrapped_cluster_with_writes() -> None:
+    hosts = survey(stopped(0, old(0)), *others())
+    assert codes(diagnose(inventory(survivor=1, accept_loss=True), hosts)) == [REFUSAL]
+    assert decided(hosts, Decisions(survivor=name(1))).problems[0].decisions == keeping(1)
+    found = decided(hosts, keeping(1))
+    assert (found.verdict, found.acts, found.other_cluster) == (Verdict.DEGRADED, True, names(0))
 
 
 def test_naming_the_survivor_is_not_enough() -> None:
@@ -89,14 +109,14 @@ def test_with_the_two_lines_the_survivor_is_forced(is_serving: bool) -> None:
     found = diagnose(ACCEPTING, survey(stopped(0, old(0)), *hosts))
     assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(0))
     assert found.other_cluster == found.others == found.joiners == names(1, 2)
-    assert "Whatever was written to the other cluster" in found.loss
-    assert "Revision: 3." in found.other_cluster_contents[0]
+    assert f"only on {name(1)}, {name(2)} is lost" in found.loss
+    assert f"{name(1)} bootstrapped {'yes' if is_serving else 'no'} 3 " in " ".join(proof(found).split())
     assert (found.is_survivor_exposed, found.stopped_after_abort) == (False, ())
 
 
 def test_running_survivor_is_protected() -> None:
     hosts = survey(leaderless(0, old(0)), *others())
-    assert f"Stop etcd on {name(0)} now" in advice(diagnose(inventory(), hosts))
+    assert f"Decide soon: etcd is running on {name(0)}" in advice(diagnose(inventory(), hosts))
     found = diagnose(ACCEPTING, hosts)
     assert (found.verdict, found.is_survivor_exposed, found.stopped_after_abort) == (Verdict.LOST, True, names(1, 2))
     baseline = marker_for(others()[0], recovery_marker(), foreign=True).found
@@ -138,8 +158,11 @@ def test_survivor_is_never_started_next_to_a_member_whose_data_could_not_be_read
     """A resumed recovery would otherwise take that member for the original quorum."""
     read, unread = others(500)
     survivor = stopped(0, old(0), marker=recovery_marker())
-    found = diagnose(ACCEPTING, survey(survivor, read, replace(unread, live_data=None)))
-    assert (found.verdict, codes(found)) == (Verdict.UNPROVEN, [REFUSAL])
+    hosts = survey(survivor, read, replace(unread, live_data=None))
+    assert codes(diagnose(inventory(), hosts)) == [REFUSAL]
+    found = diagnose(ACCEPTING, hosts)
+    assert (found.verdict, found.to_start) == (Verdict.LOST, ())
+    assert found.other_cluster == found.others == names(1, 2)
 
 
 def test_lines_left_in_the_inventory_never_discard_the_original() -> None:
@@ -163,9 +186,20 @@ def test_other_data_is_not_taken_for_such_a_cluster(on_disk: DataDir) -> None:
     assert not has_bootstrapped_since(stopped(1, on_disk), stopped(0, old(0)))
 
 
-def test_unrelated_cluster_in_the_inventory_is_not_discarded() -> None:
-    hosts = survey(stopped(0, old(0)), emptied(1), emptied(2), serving(3, new(3, [3], cluster=0xC2)))
-    assert not diagnose(inventory(4, survivor=0, accept_loss=True), hosts).may_continue
+def test_unrelated_cluster_in_the_inventory_is_discarded_only_if_it_is_named() -> None:
+    stranger = replace(serving(3, new(3, [3], cluster=0xC2)), conf=conf(3, [3]))
+    hosts, flags = (
+        survey(stopped(0, old(0)), emptied(1), emptied(2), stranger),
+        keeping(0) | Decisions(replace=names(3)),
+    )
+    keys = inventory(4, survivor=0, accept_loss=True)
+    for found in (diagnose(inventory(4), hosts), diagnose(keys, hosts), decided(hosts, keeping(0))):
+        assert (found.may_continue, codes(found)) == (False, [("foreign-cluster", "")])
+        assert found.problems[0].decisions == flags
+        assert "its own inventory" in advice(found)
+    assert not decided(hosts, Decisions(replace=names(3))).may_continue
+    found = decided(hosts, flags)
+    assert (found.acts, found.survivor, found.other_cluster) == (True, name(0), names(3))
 
 
 def test_long_wal_needs_a_differing_record() -> None:

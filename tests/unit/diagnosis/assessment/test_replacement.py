@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
-from requorum.etcd.storage.data_dir import Crash, DataDir
+from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
 from requorum.facts.agreement import Agreement
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
@@ -35,6 +36,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.diagnosis.choices import assert_choice, keeping
 
 TORN = Crash("panic: invalid page type: 0: 0")
 SAMPLES = {90: (2, 7)}
@@ -52,7 +54,7 @@ def codes(found: Diagnosis) -> list[str]:
 def test_beside_a_quorum_a_crashing_member_is_replaced_unless_it_is_ahead() -> None:
     found = diagnose(inventory(), survey(healthy(0), healthy(1), crashing()))
     assert (found.acts, found.removals, found.joiners) == (True, members(2), names(2))
-    assert codes(diagnose(inventory(), survey(healthy(0), healthy(1), crashing(NEWER)))) == ["reused-cluster-ids"]
+    assert_choice(survey(healthy(0), healthy(1), crashing(NEWER)), "is at revision 70", keeps=0, discards=[2])
 
 
 @pytest.mark.parametrize("crash", [TORN, Crash("tocommit", is_damaged=False)])
@@ -121,12 +123,12 @@ def test_the_marker_remembers_the_member_and_not_the_host(recorded: int, removed
 
 
 def test_a_healthy_leader_is_replaced_only_if_the_quorum_can_spare_it() -> None:
-    leader = replace(healthy(0), rejection=DIFFERS)
-    found = diagnose(inventory(), survey(leader, healthy(1), healthy(2)))
+    found = repaired(inventory(), *compared((0,), (1, 2)))
     assert (found.acts, found.survivor, found.members, found.others) == (True, name(1), names(1, 2), names(0))
-    degraded = survey(leader, healthy(1), emptied(2))
-    assert codes(diagnose(inventory(), degraded)) == ["quorum-depends-on-replaced-member"]
-    assert diagnose(inventory(survivor=1), degraded).acts
+    assert [one.reason for one in found.replaced] == [DIFFERS]
+    degraded, asked = (healthy(0), healthy(1), emptied(2)), Decisions(replace=names(0))
+    assert codes(repaired(with_decisions(inventory(), asked), *degraded)) == ["quorum-depends-on-replaced-member"]
+    assert repaired(with_decisions(inventory(survivor=1), asked), *degraded).acts
 
 
 def compared(*groups: tuple[int, ...], ahead: int | None = None) -> list[HostFacts]:
@@ -171,7 +173,8 @@ def repaired(decided: Inventory, *hosts: HostFacts) -> Diagnosis:
     run = Run("plan", decided, Path("unused"), "20261125T000000Z", "ada@desk", 1, ())
     run.survey, repair = survey(*(replace(facts, may_start=True) for facts in hosts)), ReplaceMembers(run)
     run.adopt_recovery()
-    found = repair.diagnose(diagnose(decided, run.survey, means=means_of(run)))
+    means = replace(means_of(run), renewed={f.name: f.certificates.renewed for f in hosts})
+    found = repair.diagnose(diagnose(decided, run.survey, means=means))
     return found.refused(repair.obstacles(found))
 
 
@@ -211,7 +214,7 @@ def test_without_a_majority_a_stopped_member_is_replaced_too() -> None:
 
 def test_without_a_majority_each_choice_has_a_command() -> None:
     [problem] = repaired(inventory(), *compared((0,), (1,), (2,), ahead=2)).problems
-    flags = [line.partition(" --survivor ")[2] for line in problem.remedy.splitlines()[-3:]]
+    flags = re.findall(r"`--survivor (.*?)`", problem.remedy)
     assert flags == [f"{name(0)} --accept-loss", f"{name(1)} --accept-loss", name(2)]
 
 
@@ -224,3 +227,24 @@ def test_a_running_member_that_gets_new_certificates_explains_the_quorum() -> No
     slow = replace(leaderless(2), data=data(2, error="bad"))
     for others in ((renewed(stopped(1)), emptied(2)), (leaderless(1), emptied(2)), (renewed(leaderless(1)), slow)):
         assert "quorum-depends-on-slow-member" in codes(repaired(inventory(lost=[2]), healthy(0), *others))
+
+
+@pytest.mark.parametrize("others", [(stopped(0), emptied(1)), (healthy(0), healthy(1))], ids=["lost", "quorum"])
+def test_both_flags_give_up_damaged_data(others: tuple[HostFacts, ...]) -> None:
+    hosts = (*others, stopped(2, replace(NEWER, db=None, error="bad")))
+    halves = (with_decisions(inventory(), half) for half in (Decisions(survivor=name(0)), Decisions(accept_loss=True)))
+    for given in (inventory(), inventory(survivor=0, accept_loss=True), *halves):
+        assert "data-damaged" in codes(repaired(given, *hosts))
+    found = repaired(with_decisions(inventory(), keeping(0)), *hosts)
+    assert (found.acts, found.survivor, [one.host for one in found.replaced]) == (True, name(0), [name(2)])
+    assert "only the replaced members have are lost" in found.loss
+
+
+@pytest.mark.parametrize("others", [(stopped(0), emptied(1)), (healthy(0), healthy(1))], ids=["lost", "quorum"])
+def test_both_flags_do_not_give_up_an_unmounted_disk(others: tuple[HostFacts, ...]) -> None:
+    host = stopped(2)
+    hidden = replace(host.machine, unmounted=("/var/lib/etcd",))
+    host = replace(host, machine=hidden, data=unreadable(hidden.data_hidden))
+    found = repaired(with_decisions(inventory(), keeping(0)), *others, host)
+    assert (found.may_continue, found.replaced) == (False, ())
+    assert any(hidden.data_hidden in problem.summary for problem in found.problems)
