@@ -11,12 +11,10 @@ from requorum.api import (
     QUORUM,
     Cluster,
     Host,
-    Role,
     Roles,
     action,
     check_copy_complete,
     copy_data,
-    has_alarm,
     operations,
     postcondition,
     precondition,
@@ -46,13 +44,6 @@ def outnumbered_survivor(roles: Roles) -> set[str]:
     found = roles.diagnosis
     listed = roles.reached[found.survivor].api.members if roles.hosts(replaced_voting) else None
     return {found.survivor} if listed and len(found.members) < listed.quorum else set()
-
-
-@role
-def alarmed_survivor(roles: Roles) -> set[str]:
-    """Select the survivor if the CORRUPT alarm is raised, or if etcd may raise it while a diverged member still runs."""
-    survivor = roles.hosts(Role.HEALTHY_SURVIVOR)
-    return {name for name in survivor if has_alarm(roles.reached[name], "CORRUPT") or roles.hosts(replaced_voting)}
 
 
 @step(29.1, "Hand over any leadership", on=replaced_voting, when=QUORUM, stage="3 remove members")
@@ -88,17 +79,6 @@ def test_back_up_replaced_data(host: Host, cluster: Cluster) -> None:
         require(check_copy_complete(cluster, host.etcd))
         for copy in operations.backup.data_copies(host.facts, cluster.backup):
             record_backup(copy.place, None, "the replaced member's files")
-
-
-@step(31.5, "Disarm any CORRUPT alarm", on=alarmed_survivor, when=QUORUM, stage="3 remove members")
-def test_disarm_corrupt(host: Host, cluster: Cluster) -> None:
-    """The members that differed are removed, so the cluster can accept writes while their hosts rejoin."""
-    with precondition("the remaining members have the same hash", after=31, otherwise="Rerun to compare them again."):
-        wait_for(lambda: cluster.differing(cluster.diagnosis.members), [], timeout=15)
-    with action("disarm the CORRUPT alarm, if it is raised") as executor:
-        executor.apply(operations.membership.disarm_corrupt(host.facts))
-    with postcondition("the CORRUPT alarm is not raised"):
-        assert not has_alarm(host.etcd.read_facts("api"), "CORRUPT")
 
 
 # The details of the steps above

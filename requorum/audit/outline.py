@@ -48,6 +48,7 @@ MEANINGS = {
     "test_start_full_member": Meaning("start", "serving"),
     CERTIFICATES: Meaning("certificates"),
     "test_disarm_corrupt": Meaning("disarm", disarms=True),
+    "test_disarm_corrupt_after_force": Meaning("disarm", disarms=True),
     "test_disarm_nospace": Meaning("disarm", disarms=True),
     "test_fence": Meaning("fence", "fenced", on_all=True),
     "test_fence_emptied": Meaning("fence", "fenced"),

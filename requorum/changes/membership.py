@@ -156,7 +156,10 @@ class HandOverLeadership(Change):
 
 @dataclass(frozen=True)
 class DisarmCorrupt(Change):
-    """Disarm CORRUPT. The alarm outlasts the member that it names, and etcd refuses writes until then."""
+    """Disarm CORRUPT. The alarm outlasts the member that it names, and etcd refuses writes until then.
+
+    etcdctl clears NOSPACE with it. Space cannot be freed first, because CORRUPT also refuses a compaction.
+    """
 
     def describe(self) -> str:
         return "etcdctl alarm disarm    (if the CORRUPT alarm is raised)"

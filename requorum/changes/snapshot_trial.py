@@ -42,6 +42,8 @@ ask() {{{_CTL}
 def hashkv_query(db: Db, compact_at: int) -> str:
     """Return the query that prints `endpoint hashkv`, as a member would that has compacted its history at `compact_at`."""
     compact = f"ctl compact {compact_at} > /dev/null || return\n" if compact_at > db.compact_revision else ""
+    if compact and db.alarms:  # etcd refuses a compaction under the CORRUPT alarm.
+        compact = f"ctl alarm disarm > /dev/null || return\n{compact}"
     # Asked for the compacted revision, 3.4 refuses, and 3.5 repeats its hash from before the compaction.
     revision = "" if max(compact_at, db.compact_revision) == db.revision else f"--rev={db.revision} "
     return f"{compact}ctl endpoint hashkv {revision}-w json"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from requorum import bundle
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.hosts import GIVEN_UP, REQUESTED
 from requorum.diagnosis.assessment.means import REPLACE
@@ -17,6 +18,8 @@ from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.repair import Repair
+
+_ALARM_STEPS = "test_corrupt_alarm.py"
 
 
 class ReplaceMembers(Repair):
@@ -36,6 +39,10 @@ class ReplaceMembers(Repair):
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Record each replacement under its member ID, which the new member will not have."""
+        must_start = found.verdict in (Verdict.LOST, Verdict.RESTARTABLE) and found.survivor in self._alarmed(found)
+        if must_start and not (bundle.ROOT / "runbook" / _ALARM_STEPS).is_file():
+            summary = f"Its database has the CORRUPT alarm. This runbook lacks {_ALARM_STEPS}, which disarms it."
+            found = found.refused([Problem("survivor-corrupt", found.survivor, summary, "Use `requorum recover`.")])
         if not self.is_available():
             return found.refused(self._unavailable(found))
         if not self.may_begin:

@@ -13,7 +13,7 @@ from requorum import operations
 from requorum.audit.text import size as readable
 from requorum.decisions import QUOTA_OPTION
 from requorum.diagnosis import space
-from requorum.diagnosis.assessment.means import FREE_SPACE
+from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, has_quota_flag, running_quota
 from requorum.diagnosis.preflight.start_failures import start_obstacles
@@ -120,12 +120,14 @@ class FreeSpace(Repair):
 
     @classmethod
     def select(cls, roles: Roles | Run) -> list[str]:
-        """Return the members whose space is still to be freed. There are none once a run has disarmed the alarm."""
+        """Return the members whose space is still to be freed. NOSPACE may have been disarmed with CORRUPT."""
         found = roles.diagnosis
-        if found is None or not any(work.name == cls.name for work in found.repairs):
+        if found is None or cls.name not in (repairs := {work.name for work in found.repairs}):
             return []
         kept = space.kept_members(found, roles.reached)
-        return [facts.name for facts in kept] if any(map(space.is_out_of_space, kept)) else []
+        has_room = all(space.has_room(database_bytes(facts), space.effective_quota(facts)) for facts in kept)
+        is_full = any(map(space.is_out_of_space, kept)) or (REPLACE in repairs and not has_room)
+        return [facts.name for facts in kept] if is_full else []
 
     @property
     def members(self) -> list[str]:

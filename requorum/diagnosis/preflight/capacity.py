@@ -79,22 +79,12 @@ def has_alarm(facts: HostFacts, kind: str) -> bool:
 
 def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
     """Return why the cluster forced from the survivor would refuse writes with this host as a member."""
-    problems, is_survivor = [], facts.name == survivor.name
-    if is_survivor and has_alarm(survivor, CORRUPT) and not survivor.api.is_healthy:  # A quorum can be compared.
-        problems.append(
-            Problem(
-                "survivor-corrupt",
-                facts.name,
-                "The CORRUPT alarm is raised in this database: etcd found that members have different data. "
-                "Which data is correct is unknown, and a cluster forced from this member would refuse writes.",
-                "Restore the cluster from a snapshot that you trust, or ask for help.",
-            )
-        )
+    is_survivor = facts.name == survivor.name
     quota, size, raised = configured_quota(facts), database_bytes(survivor), has_alarm(survivor, NOSPACE)
     keeps_running = is_survivor and facts.api.is_healthy and not facts.forced
     headroom = HEADROOM if raised or quota < configured_quota(survivor) else 0
     if size + headroom < quota or (keeps_running and not raised):
-        return problems
+        return []
     database = "The database" if is_survivor else f"The database of {survivor.name}"
     summary = f"{database} has {size} bytes, and the quota on this host is {quota}. "
     remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
@@ -104,7 +94,7 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
     else:
         summary += "With that quota, etcd would soon raise NOSPACE, and the whole cluster would refuse writes."
         remedy += "\nOr let the recovery raise the quota on every member: rerun with --quota SIZE."
-    return [*problems, Problem("quota-too-small", facts.name, summary, remedy)]
+    return [Problem("quota-too-small", facts.name, summary, remedy)]
 
 
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:

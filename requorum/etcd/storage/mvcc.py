@@ -80,13 +80,13 @@ class Keyspace:
 
     def apply(self, request: Request, etcd: Capabilities) -> None:
         """Apply one request as that version of etcd does. Raises DataError if its effect cannot be predicted."""
-        if any(kind == CORRUPT for _, kind in self.alarms) and not isinstance(request, SetAlarm):
-            raise DataError("the CORRUPT alarm is active, so etcd applies no writes")
         if isinstance(request, Auth) and request.enables:
             raise DataError("authentication is enabled in the WAL, so the effect of writes cannot be predicted")
         if isinstance(request, SetAlarm):
             change = self.alarms.add if request.raised else self.alarms.discard
             change((request.member_id, request.kind))
+        elif any(kind == CORRUPT for _, kind in self.alarms):
+            return  # etcd refuses every write, compaction and lease change until the alarm is disarmed.
         elif isinstance(request, Compact):
             if self.compacted < request.revision <= self.revision:
                 self.compacted = request.revision

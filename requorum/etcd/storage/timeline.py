@@ -18,9 +18,9 @@ from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import empty_keyspace, load_keys
 from requorum.etcd.storage.kubernetes_objects import container_of, is_terminating
-from requorum.etcd.storage.mvcc import CORRUPT, Key, KeyRange, Keyspace, compared_ranges
+from requorum.etcd.storage.mvcc import Key, KeyRange, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.requests import Put, Request, Revoke, Sender, SetAlarm, read_request, read_sender
+from requorum.etcd.storage.requests import Put, Request, Revoke, Sender, read_request, read_sender
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, Capabilities, capabilities
 
@@ -175,8 +175,6 @@ class _Recorder(Keyspace):
         self.values = {key: value for key, value in self.values.items() if is_compared(key)}
 
     def apply(self, request: Request, etcd: Capabilities) -> None:
-        if any(kind == CORRUPT for _, kind in self.alarms) and not isinstance(request, SetAlarm):
-            return  # etcd refuses every write until the alarm is disarmed
         super().apply(request, etcd)
         if self._dropped:
             by_lease = isinstance(request, Revoke)

@@ -1,0 +1,61 @@
+"""The CORRUPT alarm together with a full quota or a lost quorum."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import pytest
+
+from lab import Lab, wait
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import assert_never_forced, change_a_value, healthy_with_writes, stop
+from tests.rehearsal.restores import assert_refused, kill_after
+from tests.rehearsal.runbook_runs import run
+from tests.rehearsal.test_full_quota import QUOTA, assert_complete, assert_repaired, metric, out_of_space
+
+pytestmark = pytest.mark.full
+
+
+def raise_corrupt(lab: Lab) -> None:
+    """Raise the alarm as etcd's periodic check does, and leave a refused deletion of all keys in the WAL."""
+    with closing(lab.client("etcd-0", 20)) as client:
+        client.call("maintenance/alarm", action="ACTIVATE", memberID="1", alarm="CORRUPT")
+    assert "corrupt cluster" in lab.etcdctl("etcd-0", "del --prefix /", check=False).stderr
+    wait.until(lambda: all("CORRUPT" in lab.etcdctl(h, "alarm list").stdout for h in lab.hosts), "all have it", 15)
+
+
+def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
+    change_a_value(lab3, "etcd-0")
+    raise_corrupt(lab3)
+    lab3.lead("etcd-1")
+    lab3.run("etcd-0", "systemctl stop etcd")
+    lab3.run("etcd-2", "systemctl kill -s STOP etcd")
+    lab3.etcdctl("etcd-1", "--command-timeout=1s del --prefix /", check=False)  # It stays uncommitted.
+    stop(lab3, ["etcd-1", "etcd-2"])
+    flags = ("--survivor", "etcd-1.example.com", "--accept-loss")
+    assert_refused(run(lab3), "The CORRUPT alarm is raised", " ".join(flags))
+    assert_repaired(run(lab3, *flags), "lost", "The CORRUPT alarm is disarmed", "3 of 3 members")
+    assert_complete(lab3, writes)
+
+
+def test_space_is_freed_although_nospace_was_disarmed_with_corrupt(lab3: Lab) -> None:
+    writes = out_of_space(lab3, is_live=False)
+    raise_corrupt(lab3)
+    kill_after(lab3, "DisarmCorrupt")
+    done = run(lab3)
+    assert_repaired(done, "unfinished", "drop all old revisions", "3 of 3 members")
+    assert max(metric(lab3, "etcd_mvcc_db_total_size_in_bytes")) < QUOTA / 4
+    assert_never_forced(done)
+    assert_complete(lab3, writes)
+
+
+def test_a_stopped_single_member_is_started(labs: Labs) -> None:
+    lab = labs(members=1)
+    writes = out_of_space(lab, is_live=False)
+    raise_corrupt(lab)
+    stop(lab, ["etcd-0"])
+    done = run(lab, "--survivor", "etcd-0.example.com")
+    assert_repaired(done, "restartable", "The CORRUPT alarm is disarmed", "drop all old revisions")
+    assert_never_forced(done)
+    assert_complete(lab, writes)
