@@ -19,7 +19,7 @@ pytestmark = pytest.mark.full
 def raise_corrupt(lab: Lab) -> None:
     """Raise the alarm as etcd's periodic check does, and leave a refused deletion of all keys in the WAL."""
     with closing(lab.client("etcd-0", 20)) as client:
-        client.call("maintenance/alarm", action="ACTIVATE", memberID="1", alarm="CORRUPT")
+        client._post("/maintenance/alarm", {"action": "ACTIVATE", "memberID": "1", "alarm": "CORRUPT"})
     assert "corrupt cluster" in lab.etcdctl("etcd-0", "del --prefix /", check=False).stderr
     wait.until(lambda: all("CORRUPT" in lab.etcdctl(h, "alarm list").stdout for h in lab.hosts), "all have it", 15)
 
@@ -32,7 +32,8 @@ def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab) -> None:
     lab3.run("etcd-0", "systemctl stop etcd")
     lab3.run("etcd-2", "systemctl kill -s STOP etcd")
     lab3.etcdctl("etcd-1", "--command-timeout=1s del --prefix /", check=False)  # It stays uncommitted.
-    stop(lab3, ["etcd-1", "etcd-2"])
+    stop(lab3, ["etcd-1"])
+    stop(lab3, ["etcd-2"])
     flags = ("--survivor", "etcd-1.example.com", "--accept-loss")
     assert_refused(run(lab3), "The CORRUPT alarm is raised", " ".join(flags))
     assert_repaired(run(lab3, *flags), "lost", "The CORRUPT alarm is disarmed", "3 of 3 members")

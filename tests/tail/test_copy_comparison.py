@@ -19,7 +19,7 @@ from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote
 from tests.tail.tail_cluster import Etcd, Member
-from tests.tail.test_snapshot_restore import BUMP, FakeRemote, ctl, filled, put, restored
+from tests.tail.test_snapshot_restore import BUMP, FakeRemote, ctl, filled, put, restored, save
 from tests.unit.builders import conf, facts, machine
 
 BY_HASHKV, BY_CHECKSUM = "endpoint hashkv", "| cksum"
@@ -95,6 +95,18 @@ def test_a_copy_with_users_is_hashed(etcds: list[Etcd], tmp_path: Path) -> None:
         folder = tmp_path / etcd.version
         with restored(etcd, filled(etcd, folder), folder / "restored") as member:
             assert confirmed_by(member, filled(etcd, folder / "users", auth=True))
+
+
+@pytest.mark.full
+def test_a_copy_with_the_corrupt_alarm_is_compacted_and_hashed(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in (one for one in etcds if one.supports_hash):
+        folder = tmp_path / etcd.version
+        with restored(etcd, filled(etcd, folder), folder / "restored") as member:
+            member.client(30).call("maintenance/alarm", action="ACTIVATE", memberID="1", alarm="CORRUPT")
+            snapshot = save(member, folder / "alarm.db")
+            ctl(member, "alarm", "disarm")
+            ctl(member, "compact", "--physical", str(snapshot.revision - 1))
+            assert confirmed_by(member, snapshot) == BY_HASHKV
 
 
 def test_a_bumped_member_is_confirmed(etcds: list[Etcd], tmp_path: Path) -> None:

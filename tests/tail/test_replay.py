@@ -180,6 +180,19 @@ def test_writes_that_an_alarm_or_a_permission_refused_stay_refused(etcds: list[E
             assert (result.auth_enabled, [one.key for one in state_of(result).keys]) == (True, [b"allowed"])
 
 
+@pytest.mark.full
+def test_a_wal_that_ends_under_the_corrupt_alarm_is_replayed(etcds: list[Etcd], folder: Path) -> None:
+    for etcd in (one for one in etcds if one.supports_hash):
+        with Cluster.of(etcd, folder / "source", 1, *FAST) as cluster:
+            [member] = cluster.members
+            put(member, {b"kept": b"x"})
+            member.client(30).call("maintenance/alarm", action="ACTIVATE", memberID="7", alarm="CORRUPT")
+            with pytest.raises(ValueError, match="corrupt cluster"):
+                put(member, {b"refused": b"x"})
+            entries = stop_and_read_wal(member)
+        assert [one.key for one in state_of(replayed(etcd, folder, None, entries, 2)).keys] == [b"kept"]
+
+
 def short_lease(etcd: Etcd, folder: Path) -> tuple[Snapshot, list[Entry]]:
     """Return a base with a key whose lease has a TTL of one second, and the WAL from which it was replayed."""
     with Cluster.of(etcd, folder / "source", 1, *FAST) as cluster:

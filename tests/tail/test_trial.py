@@ -52,6 +52,14 @@ def image(etcd: Etcd, folder: Path, last: str) -> Path:
             call("kv/deleterange", key=b64(b"range/"), range_end=b64(b"range0"))
         elif last == "revoke":
             call("kv/lease/revoke", ID=LEASE)
+        elif last == "refused":
+            call("maintenance/alarm", action="ACTIVATE", memberID="1", alarm="CORRUPT")
+            until("the alarm to be saved", lambda: member.copy_database(old) or read_image(old.read_bytes()).alarms)
+            key = {"key": b64(b"changed")}
+            refused = {"put": key, "deleterange": key, "txn": {"success": [put]}, "lease/revoke": {"ID": LEASE}}
+            for path, body in refused.items():
+                with pytest.raises(ValueError, match="corrupt cluster"):
+                    call(f"kv/{path}", **body)
         else:
             call("kv/compaction", revision=str(revision + 1))
             call("kv/put", key=b64(b"new"))
@@ -87,6 +95,13 @@ def test_a_dropped_entry_is_found_without_the_database(
         assert right.do(LocalHost(etcd))
         with pytest.raises(ChangeFailedError, match="keys differ from the prediction"):
             wrong.do(LocalHost(etcd))
+
+
+@pytest.mark.full
+def test_writes_under_the_corrupt_alarm_stay_refused(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in (one for one in etcds if one.supports_hash):
+        trial, _ = trials(etcd, image(etcd, tmp_path / etcd.version, "refused"))
+        assert trial.do(LocalHost(etcd))
 
 
 def test_after_a_compaction_every_key_is_compared_in_pages(

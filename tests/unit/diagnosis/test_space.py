@@ -9,10 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.api import uncorrected
 from requorum.audit.records import ABORT_TOO_LATE, Mode
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import check_quota
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
@@ -172,23 +170,19 @@ def test_every_member_needs_disk_space_for_the_defragmentation(examine: Examine,
     assert (run.acts, problems) == (not is_refused, [("data-no-space", *names(2))] * is_refused)
 
 
-def test_corrupt_together_with_nospace_is_refused(examine: Examine) -> None:
-    def with_corrupt(facts: HostFacts) -> HostFacts:
+@pytest.mark.parametrize(("size", "members"), [(2 * GIB - 4096, (0, 1, 2)), (GIB, ())])
+def test_space_is_freed_after_nospace_was_disarmed_with_corrupt(
+    examine: Examine, size: int, members: tuple[int, ...]
+) -> None:
+    def with_alarms(facts: HostFacts, db_bytes: int, *kinds: str) -> HostFacts:
         assert facts.api.status is not None
-        status = replace(facts.api.status, errors=(*facts.api.status.errors, "memberID:1 alarm:CORRUPT "))
+        status = replace(facts.api.status, errors=tuple(f"alarm:{kind}" for kind in kinds), db_bytes=db_bytes)
         return replace(facts, api=replace(facts.api, status=status), agreement=Agreement(names(0, 1, 2), 1))
 
-    run = examine(*map(with_corrupt, FULL))
-    assert (run.acts, codes(run)) == (False, ["alarm-corrupt"])
-
-
-@pytest.mark.parametrize("kinds", [("CORRUPT",), ("CORRUPT", "NOSPACE")])
-def test_no_repair_excuses_a_corrupt_survivor_without_quorum(examine: Examine, kinds: tuple[str, ...]) -> None:
-    found = data(0)
-    assert found.db is not None
-    survivor = leaderless(0, replace(found, db=replace(found.db, alarms=tuple(Alarm(1, kind) for kind in kinds))))
-    run = examine(survivor, emptied(1), emptied(2))
-    assert [one.code for one in uncorrected(run, check_quota(survivor, survivor))] == ["survivor-corrupt"]
+    first = examine(*(with_alarms(one, 2 * GIB - 4096, "CORRUPT", "NOSPACE") for one in FULL))
+    assert (first.acts, FreeSpace(first).members) == (True, [*names(0, 1, 2)])
+    resumed = examine(*marked(first, *(with_alarms(one, size) for one in FULL)))
+    assert (resumed.acts, FreeSpace(resumed).members) == (True, [*names(*members)])
 
 
 @pytest.mark.parametrize(("third", "waits"), [(emptied, True), (stopped, False), (full, False)])

@@ -178,9 +178,11 @@ def test_transactions_that_later_versions_refuse(
     assert names(after(*entries, version=refuses)) == [b"a"]
 
 
+def test_writes_are_refused_until_corrupt_is_disarmed() -> None:
+    assert names(after(put(b"a"), alarm(1, 2), put(b"b"), alarm(2, 2), put(b"c"))) == [b"a", b"c"]
+
+
 def test_unpredictable_requests_raise() -> None:
-    with pytest.raises(DataError, match="CORRUPT"):
-        after(alarm(1, 2), put(b"a"))
     with pytest.raises(DataError, match="authentication is enabled"):
         after(request(1000, b""))
     with pytest.raises(DataError, match="found the fields"):

@@ -8,7 +8,7 @@ import pytest
 
 from requorum import operations
 from requorum.changes.membership import DisarmNoSpace
-from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, check_quota
+from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, check_quota, has_alarm
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.storage.backend import Alarm
@@ -193,15 +193,9 @@ def test_alarm_is_read_from_the_database_if_the_status_has_none(kind: str) -> No
     assert host.data is not None
     assert host.data.db is not None
     quiet = of_size(host.data.db.size, quiet)
-    assert [kind in problem.summary for problem in check_quota(quiet, quiet)] == [True]
+    assert has_alarm(quiet, kind)
+    assert [kind in problem.summary for problem in check_quota(quiet, quiet)] == [True] * (kind == "NOSPACE")
     assert operations.etcd.disarm_nospace(quiet) == ([DisarmNoSpace(host.name)] if kind == "NOSPACE" else [])
-
-
-def test_corrupt_alarm_refuses_the_survivor() -> None:
-    corrupt = leaderless(0, raised("CORRUPT"))
-    [problem] = check_quota(corrupt, corrupt)
-    assert problem.code == "survivor-corrupt"
-    assert check_quota(emptied(1), corrupt) == []
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,44 @@
+"""The CORRUPT alarm in a cluster without quorum. The hosts are fakes."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from requorum import bundle
+from requorum.decisions import Decisions
+from requorum.etcd.storage.key_digests import KeyDigests
+from requorum.facts.host import HostFacts
+from tests.unit.builders import name
+from tests.unit.diagnosis.generated import adapter
+from tests.unit.diagnosis.generated.fakes import FakeHosts
+
+recover = adapter.recover.__wrapped__  # The cache does not know what these tests replace.
+
+
+@pytest.mark.parametrize("wrong", range(3))
+def test_a_member_of_the_agreeing_majority_is_recommended(wrong: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    read = FakeHosts.keys
+
+    def fake_keys(hosts: FakeHosts, facts: HostFacts, revision: int) -> KeyDigests:
+        found = read(hosts, facts, revision)
+        changed = {min(found.values): b"wrong"} if facts.name == name(wrong) else {}
+        return KeyDigests(found.revision, {**found.values, **changed})
+
+    monkeypatch.setattr(FakeHosts, "keys", fake_keys)
+    state = "current:stopped current:stopped current:stopped CORRUPT"
+    asked = recover(state).asked
+    assert asked.survivor in {name(n) for n in range(3) if n != wrong}
+    assert recover(state, asked).forces
+
+
+@pytest.mark.parametrize("state", ["current empty empty CORRUPT", "current:stopped CORRUPT"])
+def test_only_a_runbook_without_the_steps_refuses(state: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    chosen = Decisions(survivor=name(0))
+    assert recover(state).codes == ("alarm-corrupt",)
+    assert recover(state, chosen).acts
+    shutil.copytree(bundle.ROOT / "runbook", tmp_path / "runbook", ignore=shutil.ignore_patterns("test_corrupt_*"))
+    monkeypatch.setattr(bundle, "ROOT", tmp_path)
+    assert recover(state, chosen).codes == ("survivor-corrupt",)
