@@ -219,7 +219,7 @@ def _against_quorum(serving: HostFacts, facts: HostFacts, data: DataDir) -> Iter
         yield f"The data of {name} has removed a member that the running cluster still lists."
     if own and data.is_freshly_restored and data.last_committed < status.raft_index:
         yield f"{name} has a restored snapshot, and the running cluster is at entry {status.raft_index}."
-    if own and own.is_learner and facts.processes and facts.marker:
+    if own and own.is_learner and facts.processes and (facts.marker or serving.marker):
         return  # It is joining while clients write, and may have been read after the leader.
     if (data.revision or 0) > status.revision or committed > status.raft_index:
         yield (

@@ -13,7 +13,7 @@ import pytest
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
 from tests.unit.builders import name, unreachable
-from tests.unit.diagnosis.messages import commands
+from tests.unit.diagnosis.messages import with_starts
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks
 from tests.unit.worlds import DOWN, LOST, RUNNING, STOPPED_AND_LOST, UNREACHABLE, Quorums, World, survey, world, worlds
 
@@ -352,11 +352,9 @@ def test_worlds_after_two_recoveries(hosts: int, histories: int) -> None:
 
 def test_model_reaches_every_verdict_and_every_kind_of_recovery() -> None:
     rng = random.Random(1)
-    found = [
-        diagnose(w.inventory, survey(w, quorums)) for state in states(3, 2) for w, quorums in worlds(state, rng, 3)
-    ]
+    cases = [(w.inventory, survey(w, quorums)) for state in states(3, 2) for w, quorums in worlds(state, rng, 3)]
+    found = [diagnose(given, read) for given, read in cases]
     assert {one.verdict for one in found} == set(Verdict) - {Verdict.RESTORE}  # never without a snapshot
-    # The invariants that read commands from the advice would pass vacuously if they found none.
-    advised = {command for one in found for _, command in commands(one)}
-    assert {"systemctl start etcd", "systemctl disable --now etcd"} <= advised
+    # The invariants about starts would pass vacuously if no plan started a member.
+    assert any(one.acts and one.to_start for one in (diagnose(given, with_starts(read)) for given, read in cases))
     assert {one.verdict for one in found if one.acts} == {Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED}
