@@ -14,7 +14,9 @@ from tests.unit.docs.test_links import SOURCE
 TESTS = Path(__file__).parents[1]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
 COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
-MAX_MANUAL = 21
+MAKERS = {"Problem": False, "ask_for_salvage": True}
+"""What takes a code and returns a problem, and whether that always has flags."""
+MAX_MANUAL = 7
 """How many codes still leave a repair to the operator. This number may only fall."""
 
 
@@ -31,13 +33,16 @@ def offers_in(source: str) -> set[tuple[str, str]]:
     scopes = [one for top in ast.parse(source).body for one in (top.body if isinstance(top, ast.ClassDef) else [top])]
     calls = {one: [(ast.unparse(n.func), n) for n in ast.walk(one) if isinstance(n, ast.Call)] for one in scopes}
     helpers = {getattr(one, "name", "") for one in scopes if COMMANDS & dict(calls[one]).keys()}
-    for made in calls.values():
+    for scope, made in calls.items():
+        assigned = [(ast.unparse(n.targets[0]), n.value) for n in ast.walk(scope) if isinstance(n, ast.Assign)]
         has_command = any(name in COMMANDS | helpers for name, _ in made)
-        for call in (node for name, node in made if name == "Problem" and node.args):
-            has_flags = len(call.args) > 4 or any(one.arg == "decisions" for one in call.keywords)
+        for name, call in (one for one in made if one[0] in MAKERS and one[1].args):
+            values = [call.args[0], *(value for target, value in assigned if target == ast.unparse(call.args[0]))]
+            has_flags = MAKERS[name] or len(call.args) > 4 or any(one.arg == "decisions" for one in call.keywords)
             found |= {
                 (code.value, "flags" if has_flags else "command" if has_command else "")
-                for code in ast.walk(call.args[0])
+                for value in values
+                for code in ast.walk(value)
                 if isinstance(code, ast.Constant) and isinstance(code.value, str)
             }
     return found

@@ -14,6 +14,7 @@ from requorum.diagnosis.assessment.origins import (
     forced_changes,
     has_bootstrapped_since,
     is_blank,
+    is_empty_control_plane,
     is_restored,
     revision_of,
 )
@@ -77,9 +78,10 @@ class History:
 
 def find_contenders(reached: Sequence[HostFacts]) -> list[HostFacts]:
     """Return the hosts that have data, except those that Requorum's own recovery or restore has left behind."""
-    superseded = find_superseded(reached)
+    new = {facts.name for facts in reached if is_empty_control_plane(facts)}  # It may have an old member's IDs.
+    superseded = find_superseded(reached).keys() - new
     originals = [f for f in reached if not any(has_bootstrapped_since(f, other) for other in reached if other is not f)]
-    stale = find_stale_members(originals)
+    stale = find_stale_members(originals).keys() - new
     removers = [f for f in originals if f.name not in stale and not is_half_forced(f)]
     return [
         facts

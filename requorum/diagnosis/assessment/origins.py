@@ -50,6 +50,11 @@ def is_blank(facts: HostFacts) -> bool:
     return data is not None and (data.unwritten or (data.is_bare_control_plane and is_founder(data)))
 
 
+def is_empty_control_plane(facts: HostFacts) -> bool:
+    """Return whether a host has bootstrapped a cluster to which only Kubernetes itself has written."""
+    return facts.on_disk is not None and facts.on_disk.is_bare_control_plane and is_blank(facts)
+
+
 def has_bootstrapped_since(facts: HostFacts, original: HostFacts) -> bool:
     """Return whether a host of the cluster of `original` has lost its data, and has then bootstrapped a cluster again."""
     new, old = facts.on_disk, original.on_disk

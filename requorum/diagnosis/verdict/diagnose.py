@@ -19,8 +19,10 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.diagnosis import addresses
+from requorum.diagnosis.assessment.histories import History
 from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing, as_fenced, assess_discarded
 from requorum.diagnosis.assessment.means import NO_MEANS, Means
+from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
 from requorum.diagnosis.assessment.selection import Selection, select_history
 from requorum.diagnosis.bump import find_interrupted_swap
@@ -216,9 +218,11 @@ def _with_means(survey: Survey, means: Means) -> Survey:
 
 
 def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
-    if swapping := find_interrupted_swap(hosts.reached):  # Its data directory looks emptied, but is not.
+    empty = Selection(settled=tuple(filter(is_empty_control_plane, hosts.reached)))
+    if swapping := find_interrupted_swap(reached_hosts(as_fenced(hosts.survey, empty))):  # It only looks emptied.
         proof = (f"The revision bump on {swapping.name} was interrupted while its data was being replaced.",)
         found = _roles_alone(hosts, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
+        found = replace(found, assessments=tuple(assess_discarded(replace(empty, kept=History((swapping,))))))
         return found.refused(first_objection((rules.runtime_conflict, rules.unsupported_host), hosts))
     if problems := first_objection(rules.BEFORE_ASSESSMENT, hosts):
         return _unproven((), problems)

@@ -14,7 +14,7 @@ from typing import TypeVar
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.histories import has_history
-from requorum.diagnosis.assessment.origins import is_blank
+from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.diagnosis.assessment.selection import is_loss_accepted
 from requorum.diagnosis.hazards import blockers, deleted_data, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
@@ -140,7 +140,7 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
         "Do not use this cluster. Bring up a host that has the original data and rerun, or restore a snapshot:",
         restore_command("SNAPSHOT"),
     )
-    bare = [f for f in hosts.current if f.on_disk and f.on_disk.is_bare_control_plane and is_blank(f)]
+    bare = filter(is_empty_control_plane, hosts.current)
     found = [Problem("empty-control-plane", f.name, summary, remedy) for f in bare if f.advisor.implies_control_plane]
     return [*found, *connection_problems(hosts.survey)] if found else []
 

@@ -41,6 +41,7 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.diagnosis.assessment.test_kubeadm_nodes import bare, kubeadm
+from tests.unit.diagnosis.assessment.test_other_cluster import serving
 
 RECOVERY = recovery_marker().recovery
 STAGING = f"openshift-backup-restore-{RECOVERY}-bump"
@@ -241,7 +242,8 @@ def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Pat
 
 
 @pytest.mark.parametrize("stage", ["swapping", "stopped", "serving"])
-def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: str) -> None:
+@pytest.mark.parametrize("is_running", [False, True])
+def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: str, is_running: bool) -> None:
     """The bumped WAL no longer shows that the first node of kubeadm has bootstrapped since."""
     marker = decided(tmp_path, inventory(), emptied(0), emptied(1), restoring(stopped(2))).marker
     bumped = data(2, members(2), cluster=cluster_of(marker), revision=MARGIN + 50)
@@ -251,7 +253,7 @@ def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: s
         "stopped": forced(stopped(2, bumped, fenced=True), marker),
         "serving": forced(healthy(2, members(2), leader=2, cluster=cluster_of(marker)), marker),
     }[stage]
-    first = kubeadm(stopped(0, bare(), marker=marker))
+    first = kubeadm(serving(0, bare()) if is_running else stopped(0, bare(), marker=marker))
     found = decided(tmp_path, inventory(), first, emptied(1), survivor).current_diagnosis
     assert (found.verdict, found.acts, found.survivor) == (Verdict.UNFINISHED, True, name(2))
     assert (found.other_cluster, found.joiners) == (names(0), names(0, 1))
