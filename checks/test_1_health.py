@@ -50,7 +50,7 @@ def test_healthy(cluster: Cluster) -> None:
 def test_member_healthy(host: Host) -> None:
     """Only a member that can reach a leader with quorum serves a linearizable read."""
     facts = host.facts
-    with postcondition("the member serves a linearizable read", otherwise=f"Read etcd's log:\n{host.etcd.log_command}"):
+    with postcondition("the member serves a linearizable read", otherwise=dry_run_advice()):
         assert facts.api.is_healthy, f"The read failed, and etcd is {facts.unit.state}: {facts.api.error}"
 
 

@@ -102,7 +102,8 @@ def test_start_members(cluster: Cluster) -> None:
         assert cluster.unfenced() == []
     with precondition("no member would start with --force-new-cluster", after=30):
         for etcd in starter.members:
-            require(check_not_forced(etcd.read_facts("unit", "process")))
+            if not starter.clears_force(etcd):
+                require(check_not_forced(etcd.read_facts("unit", "process")))
     with action("start or restart etcd on one host after another, and wait until each member serves") as executor:
         require(starter.start_in_order(executor))
         require(starter.await_quorum(executor))

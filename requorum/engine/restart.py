@@ -7,6 +7,7 @@ from collections.abc import Collection
 from requorum import operations
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.changes.restart import EXITED
+from requorum.diagnosis.preflight.hosts import check_not_forced
 from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.survey.leaderless import probe_members
@@ -28,6 +29,10 @@ class Starter:
         """The members to start, in order."""
         self._started_at: dict[str, int] = {}
 
+    def clears_force(self, etcd: EtcdMember) -> bool:
+        """Return whether a hung process or Requorum's own flag is removed first. The check for a force then follows that."""
+        return bool(etcd.surveyed.hung_process) or etcd.surveyed.unit.forced
+
     def start_in_order(self, executor: Executor) -> list[Problem]:
         """Start each member once the previous one is running, and return those that have exited.
 
@@ -43,6 +48,8 @@ class Starter:
             if is_stopped(etcd.surveyed):
                 executor.apply(operations.etcd.restore_wal_for_rejoin(facts))
             executor.apply(operations.etcd.clear_force_and_fence(facts))
+            if self.clears_force(etcd) and (forced := check_not_forced(etcd.read_facts("unit", "process"))):
+                return [*problems, *forced]
             executor.attempt(operations.etcd.start_without_quorum(facts))  # If this fails, the wait finds out why.
             problems += self._wait(executor, etcd, serves=False)
             if problems and self._cluster.diagnosis.missing:

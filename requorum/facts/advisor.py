@@ -6,7 +6,6 @@ which runtimes exist. The implementations are in `requorum.runtimes`.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar, Protocol, TypeVar
 
@@ -134,9 +133,6 @@ class RuntimeAdvisor(Protocol[Facts]):
 
     def is_disabled(self, facts: Facts) -> bool:
         """Return whether a reboot would leave etcd stopped, even without a fence or a mask."""
-
-    def start_advice(self, facts: Facts, first: Sequence[ManualStep] = ()) -> str:
-        """Return how to start etcd by hand after the steps in `first`. The last line is the command."""
 
     def keep_stopped_command(self, facts: Facts) -> str:
         """Return the command that stops etcd and keeps it stopped across reboots."""

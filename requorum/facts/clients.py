@@ -127,11 +127,6 @@ class ClientState(ABC):
         return ()
 
     @property
-    def restore_commands(self) -> tuple[str, ...]:
-        """The commands that put back the client's static pod manifests, if an operator has moved them away."""
-        return ()
-
-    @property
     def is_edited(self) -> bool:
         """The configuration differs from the saved original, which a rollback has to restore."""
         return not self.has_own_rollback and self.original is not None and self.original.text != self.config.text

@@ -9,7 +9,7 @@ from typing import Protocol
 from requorum.changes import Change
 from requorum.changes.backup import snapshot_cleanup
 from requorum.changes.restart import KillHung
-from requorum.etcd.config.env_file import FORCE_LINES, UNFORCE, with_force
+from requorum.etcd.config.env_file import FORCE_LINES, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
 from requorum.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
 from requorum.facts.host import HostFacts
@@ -17,8 +17,7 @@ from requorum.facts.runtime import MANIFEST
 from requorum.problems import Problem
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 
-FENCED = "A recovery has fenced etcd."
-FORCE_LEFT = "A recovery left --force-new-cluster enabled."
+START_BY_RECOVERY = "If this host should be a member, `requorum recover` starts it or lets it rejoin."
 
 
 class Runtime(RuntimeAdvisor[HostFacts], Protocol):
@@ -115,11 +114,6 @@ def format_steps(steps: Sequence[ManualStep]) -> str:
     """Return the reasons, then the commands on one line, joined by `&&` so that a failure stops the rest."""
     reasons = " ".join(dict.fromkeys(step.reason for step in steps if step.reason))
     return f"{reasons} Run:\n  {' && '.join(step.command for step in steps)}".lstrip()
-
-
-def unforce_steps(facts: HostFacts) -> list[ManualStep]:
-    """Return the step that removes Requorum's `--force-new-cluster` from the configuration file, if it is there."""
-    return [ManualStep(UNFORCE, FORCE_LEFT)] if facts.conf.forced else []
 
 
 def check_unit_loaded(facts: HostFacts) -> list[Problem]:

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.changes import Change
@@ -18,7 +17,7 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
-from requorum.facts.advisor import ManualStep, ProgramAdvice
+from requorum.facts.advisor import ProgramAdvice
 from requorum.facts.host import HostFacts
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_assignment
@@ -31,7 +30,6 @@ from requorum.runtimes.base import (
     config_not_read,
     kill_if_hung,
     numeric_user,
-    unforce_steps,
 )
 from requorum.runtimes.docker_daemon import DisableRestarts
 from requorum.runtimes.image_tools import ExtractTools
@@ -137,15 +135,8 @@ class Container(UnitRuntime):
         user, _, group = run.last("--user").strip("\"'").partition(":")
         return numeric_user(user, group, *(value.strip("\"'") for value in run.options.get("--group-add", ())))
 
-    def force_files(self, facts: HostFacts) -> list[str]:
-        guard = [path for path in facts.unit.drop_ins if path == facts.unit.runtime.guard]
-        return guard if _is_forced_by_conf(facts) else [*guard, *transient_force.files(facts)]
-
     def force_path(self, facts: HostFacts) -> str:
         return env_file.PATH if _is_forced_by_conf(facts) or facts.conf.forced else facts.unit.runtime.force
-
-    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
-        return super().start_advice(facts, [*first, *unforce_steps(facts)])
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         problems = check_unit_loaded(facts) + self.restart_obstacles(facts)

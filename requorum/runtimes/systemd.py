@@ -46,9 +46,6 @@ class Systemd(UnitRuntime):
     def unforce(self, facts: HostFacts) -> list[Change]:
         return transient_force.unforce(facts)
 
-    def force_files(self, facts: HostFacts) -> list[str]:
-        return transient_force.files(facts)
-
     def force_path(self, facts: HostFacts) -> str:
         return facts.unit.runtime.force
 

@@ -64,12 +64,6 @@ def unforce(facts: HostFacts) -> list[Change]:
     ]
 
 
-def files(facts: HostFacts) -> list[str]:
-    """Return the files that `force` writes."""
-    drop_ins, others = _files(facts)
-    return [*drop_ins, *others]
-
-
 def check_forceable(facts: HostFacts) -> list[Problem]:
     """Return a problem if no files under /run would make this etcd start with `--force-new-cluster`."""
     try:

@@ -9,18 +9,14 @@ whose file is in /etc, and because Requorum could not tell its own mask from an 
 
 from __future__ import annotations
 
-from abc import abstractmethod
-from collections.abc import Sequence
-
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
-from requorum.diagnosis.preflight.start_failures import start_command, stop_command
-from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
+from requorum.facts.process import Process
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.problems import Problem
-from requorum.runtimes.base import FENCED, FORCE_LEFT, Runtime, format_steps, kill_if_hung
+from requorum.runtimes.base import START_BY_RECOVERY, Runtime, kill_if_hung
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""
@@ -28,10 +24,6 @@ _CANNOT_BE_DISABLED = ("static", "generated")
 
 class UnitRuntime(Runtime):
     """The shared part of a `Runtime` in which a systemd unit starts and stops etcd."""
-
-    @abstractmethod
-    def force_files(self, facts: HostFacts) -> list[str]:
-        """Return the files that an operator must delete to undo `force`."""
 
     def definition_files(self, facts: HostFacts) -> tuple[str, ...]:
         return facts.unit.fragment, *facts.unit.drop_ins, *facts.unit.environment_files
@@ -77,25 +69,12 @@ class UnitRuntime(Runtime):
         unmask = f"systemctl unmask {short} && " if unit.file_state.startswith("masked") else ""
         remedy = f"Run:\n  {unmask}systemctl enable {short}"
         if unit.fenced:
-            remedy = f"Continue only if this host should be a member. {start_command(facts)}"
+            remedy = START_BY_RECOVERY
         summary = f"etcd does not start at boot: {unit.runtime.unit} is {unit.file_state}."
         return [Problem("not-started-at-boot", facts.name, summary, remedy)]
 
     def is_disabled(self, facts: HostFacts) -> bool:
         return facts.unit.file_state == "disabled"
-
-    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
-        unit, short, steps = facts.unit, facts.unit.runtime.short, list(first)
-        leftovers = [unit.runtime.fence] if unit.fenced else []
-        leftovers += self.force_files(facts) if unit.forced else []
-        if leftovers:
-            remove = f"rm -f {' '.join(leftovers)} && systemctl daemon-reload"
-            steps.append(ManualStep(remove, FENCED if unit.fenced else FORCE_LEFT))
-        if unit.masked:
-            steps.append(ManualStep(f"systemctl unmask {short}", "The unit is masked."))
-        if unit.file_state == "disabled" and not unit.is_running:
-            steps.append(ManualStep(f"systemctl enable {short}", "The unit is disabled and would not start at boot."))
-        return format_steps([*steps, ManualStep(f"systemctl start {short}", "" if steps else f"etcd is {unit.state}.")])
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         unit, short = facts.unit, facts.unit.runtime.short
@@ -109,7 +88,7 @@ class UnitRuntime(Runtime):
             command = f"systemctl disable --now {short}"
         elif unit.fragment.startswith("/etc/systemd/system/"):  # masking a unit there fails with "File exists"
             command = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
-        return " && ".join((command, *map(stop_command, self.stray_processes(facts))))
+        return " && ".join((command, *map(_stop_command, self.stray_processes(facts))))
 
     def restart_command(self, facts: HostFacts) -> str:
         return f"systemctl restart {facts.unit.runtime.short}"
@@ -125,3 +104,13 @@ class UnitRuntime(Runtime):
             "Then run:\n"
             f"  systemctl daemon-reload && systemctl restart --no-block {short}"
         )
+
+
+def _stop_command(stray: Process) -> str:
+    """Return the command that stops a stray etcd permanently and waits until it has exited.
+
+    An etcd started by hand may be inside sshd.service, which must keep running. A transient unit cannot be disabled.
+    """
+    if stray.unit.endswith(".service") and "etcd" in stray.unit:
+        return f"{{ systemctl disable --now {stray.unit} || systemctl stop {stray.unit}; }}"
+    return f"kill {stray.pid} && tail --pid={stray.pid} -f /dev/null"

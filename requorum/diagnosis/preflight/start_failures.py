@@ -1,22 +1,19 @@
-"""Explain why a member that has its data is not running or accepts no writes, and how to start it."""
+"""Explain why a member that has its data is not running or accepts no writes."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone
-from pathlib import PurePosixPath
 
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import release_of, shown
 from requorum.facts.addresses import listens_at
-from requorum.facts.advisor import ManualStep
 from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
 from requorum.facts.disk import MIN_FREE_BYTES
 from requorum.facts.host import HostFacts
-from requorum.facts.process import Process
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
 
@@ -29,42 +26,6 @@ def in_start_order(hosts: Iterable[HostFacts]) -> list[HostFacts]:
     """Return the hosts with the most up-to-date WAL first and, among equals, the easiest to start."""
     by_ease = sorted(hosts, key=lambda f: (f.unit.fenced, f.unit.masked))
     return sorted(by_ease, key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
-
-
-def stop_command(stray: Process) -> str:
-    """Return the command that stops a stray etcd permanently and waits until it has exited.
-
-    An etcd started by hand may be inside sshd.service, which must keep running. A transient unit cannot be disabled.
-    """
-    if stray.unit.endswith(".service") and "etcd" in stray.unit:
-        return f"{{ systemctl disable --now {stray.unit} || systemctl stop {stray.unit}; }}"
-    return f"kill {stray.pid} && tail --pid={stray.pid} -f /dev/null"
-
-
-def start_command(facts: HostFacts) -> str:
-    """Return how to start etcd by hand on a host that has usable data. The last line is the command."""
-    unit = facts.unit
-    first = [  # a stray process holds the ports and the data
-        ManualStep(stop_command(stray), f"{stray} outside {unit.runtime.unit} and must stop first.")
-        for stray in facts.advisor.stray_processes(facts)
-    ]
-    if facts.machine.saved_segment and not unit.is_running:
-        first.append(_restore_wal_step(facts))
-    return facts.advisor.start_advice(facts, first)
-
-
-def _restore_wal_step(facts: HostFacts) -> ManualStep:
-    """Return the step that restores the WAL segment that a recovery saved before it appended a commit record."""
-    saved, wal_dir = PurePosixPath(facts.machine.saved_segment), facts.conf.wal_dir
-    segment, temporary = saved.name.rpartition(".")[0], f"{wal_dir}/requorum.tmp"
-    # Copy and rename, as the WAL may be on another file system. Delete every saved version: a longer one that remained
-    # would look like a segment on which etcd has run.
-    return ManualStep(
-        f"cp -a {saved} {temporary} && sync && mv -f {temporary} {wal_dir}/{segment} && sync && "
-        f"rm {saved.parent}/{segment}.*",
-        "A recovery marked its WAL as committed, to form a one-member cluster. "
-        "It must start with the original WAL to meet its peers.",
-    )
 
 
 def lacks_usable_data(facts: HostFacts) -> bool:

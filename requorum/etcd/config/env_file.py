@@ -30,8 +30,6 @@ SUSPENDED = "#requorum-force# "
 """Put in front of the operator's own assignment of that variable meanwhile, because it would override those lines."""
 OWN_FORCE_LINE = "^[ \t]*(export[ \t]+)?ETCD_FORCE_NEW_CLUSTER="
 """Matches such an assignment, both in Python and in `sed -E`."""
-UNFORCE = f"sed -i --follow-symlinks '/^# Requorum forces /,+1d; s/^{SUSPENDED}//' {PATH}"
-"""The command that undoes both by hand. It is idempotent."""
 
 
 def with_force(text: str) -> str:

@@ -193,14 +193,6 @@ def without_force(text: str) -> str:
     return _FORCE_LINES.sub("", text)
 
 
-def unforce_command(path: str) -> str:
-    """Return the command that undoes `with_force` by hand. It is idempotent, and the kubelet ignores its temporary file."""
-    new = posixpath.join(posixpath.dirname(path), ".etcd.new")
-    return (
-        f"cp -p {path} {new} && sed '/# Requorum forces /d; /{FORCE_ITEM}\\r\\?$/d' {path} > {new} && mv {new} {path}"
-    )
-
-
 @lru_cache(maxsize=32)
 def _read(text: str, path: str) -> _Container:
     try:

@@ -172,11 +172,6 @@ class Master(ClientState):
         commands = "\n  ".join(map(self.restart_command, COMPONENTS))
         return f"Restart the API server and, once it is back, the controllers:\n  {commands}"
 
-    @property
-    def restore_commands(self) -> tuple[str, ...]:
-        """The commands that move the components' manifests back."""
-        return self.moved
-
     def describe_process(self, process: str) -> str:
         """Return the name of a component for use in a sentence."""
         return "the API server" if process == "api" else "the controllers"

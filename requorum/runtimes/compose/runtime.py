@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import cast
 
@@ -18,14 +17,12 @@ from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.advisor import ManualStep
 from requorum.facts.compose_settings import not_applied
-from requorum.facts.containers import DOCKER, FENCE, FORCE
+from requorum.facts.containers import DOCKER, FORCE
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import (
-    FENCED,
-    FORCE_LEFT,
     Runtime,
     check_no_conflicts,
     format_steps,
@@ -153,14 +150,6 @@ class Compose(Runtime):
     def is_disabled(self, facts: HostFacts) -> bool:
         state = facts.unit.runtime.compose
         return state.restart == "no" and not state.launchers
-
-    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
-        unit, steps = facts.unit, list(first)
-        if unit.fenced or unit.forced:
-            steps.append(ManualStep(f"rm -f {FENCE} {FORCE}", FENCED if unit.fenced else FORCE_LEFT))
-        if not unit.runtime.compose.is_engine_up:
-            steps.append(ManualStep("systemctl start docker", "Docker is not running."))
-        return format_steps([*steps, ManualStep(_command(facts, _UP))])
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         state, name = facts.unit.runtime.compose, shlex.quote(facts.unit.runtime.container)

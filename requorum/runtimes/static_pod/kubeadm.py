@@ -8,20 +8,18 @@ An edit of the manifest replaces the pod, so settings are edited only while it i
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from requorum.changes import Change
 from requorum.changes.backup import SavePodLog
-from requorum.etcd.config.manifest import unforce_command, with_force
+from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
 from requorum.facts import manifest
-from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import KUBEADM_LOG_COMMAND
 from requorum.problems import Problem
-from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps, kill_if_hung
+from requorum.runtimes.base import check_no_conflicts, kill_if_hung
 from requorum.runtimes.static_pod.kubelet import KeepPodAlive, ReturnManifest, RunPod, StopPod, set_force
 from requorum.runtimes.static_pod.problems import check_single_manifest
 from requorum.runtimes.static_pod.runtime import StaticPod
@@ -112,24 +110,6 @@ class KubeadmPod(StaticPod):
 
     def config_problems(self, facts: HostFacts) -> list[Problem]:
         return check_no_conflicts(facts)
-
-    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
-        unit, runtime, steps = facts.unit, facts.unit.runtime, [*first]
-        if facts.conf.forced:
-            steps.append(ManualStep(unforce_command(runtime.manifest), FORCE_LEFT))
-        if not runtime.runs_at_boot:
-            reason = FENCED if unit.fenced else "etcd's manifest was moved out of the manifest directory."
-            steps.append(ManualStep(f"mv {runtime.manifest} {KUBEADM.manifest}", reason))
-        moved = [command for client in facts.clients.values() for command in client.restore_commands]
-        restart = f"systemctl restart {runtime.short}"
-        if runtime.node != "active":
-            steps.append(ManualStep(restart, f"{runtime.unit} is {runtime.node}, and only it runs static pods."))
-        elif steps:
-            steps.append(ManualStep(restart, "A kubelet without an API server may ignore that until it is restarted."))
-        else:
-            steps.append(ManualStep(restart, "A restart ends the kubelet's back-off of up to 5 minutes."))
-        steps += [ManualStep(command, "The API server's manifest was moved out.") for command in moved]
-        return format_steps(steps)
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         runtime = facts.unit.runtime

@@ -8,33 +8,26 @@ A manifest outside the manifest directory is not run, even after a reboot. Stopp
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from requorum.changes import Change
 from requorum.changes.config import SetForce
 from requorum.changes.service import EnableEtcd
-from requorum.diagnosis.preflight.start_failures import start_command
-from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
-from requorum.facts.manifest import PROBE
-from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
+from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import (
-    FENCED,
+    START_BY_RECOVERY,
     Runtime,
     check_force_not_set,
     check_unit_loaded,
     config_not_read,
-    format_steps,
     kill_if_hung,
     numeric_user,
-    unforce_steps,
 )
 from requorum.runtimes.static_pod.changes import ParkManifest, StartPod
-from requorum.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.runtimes.static_pod.problems import check_node_service, check_probe_removable, check_single_manifest
 
 _END_POD = "sleep 30 && pkill -x etcd"
@@ -125,26 +118,11 @@ class StaticPod(Runtime):
         cause, remedy = f"{runtime.unit} is not enabled", f"Run:\n  systemctl enable {runtime.short}"
         if facts.unit.fenced or not runtime.runs_at_boot:
             cause = f"its manifest is at {runtime.manifest}. {runtime.unit} must also be enabled"
-            remedy = f"Continue only if this host should be a member. {start_command(facts)}"
+            remedy = START_BY_RECOVERY
         return [Problem("not-started-at-boot", facts.name, f"etcd does not start at boot: {cause}.", remedy)]
 
     def is_disabled(self, facts: HostFacts) -> bool:
         return not facts.unit.runtime.runs_at_boot
-
-    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
-        unit, runtime, steps = facts.unit, facts.unit.runtime, [*first, *unforce_steps(facts)]
-        if runtime.manifest != MANIFEST:
-            reason = FENCED if unit.fenced else "etcd's manifest was moved out of the manifest directory."
-            steps.append(ManualStep(f"mv {runtime.manifest} {MANIFEST}", reason))
-        if runtime.node != "active":
-            reason = f"{runtime.unit} is {runtime.node}, and only this service runs static pods."
-            steps.append(ManualStep(f"systemctl start {runtime.short}", reason))
-        if not steps:
-            state = f"etcd is {unit.state}.{_describe_probe(facts)}"
-            return format_steps([ManualStep(f"systemctl restart {runtime.short}", state)])
-        moved = [command for client in facts.clients.values() for command in client.restore_commands]
-        steps += [ManualStep(command, "The master's own manifests were also moved out.") for command in moved]
-        return format_steps(steps)
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         runtime = facts.unit.runtime
@@ -164,19 +142,3 @@ class StaticPod(Runtime):
 
     def force_path(self, facts: HostFacts) -> str:
         return facts.conf.path
-
-
-def _describe_probe(facts: HostFacts) -> str:
-    """Return sentences, each with a leading space, on how the liveness probe kills etcd; empty without a probe."""
-    text = ""
-    if facts.unit.probed:
-        text += (
-            " Without a quorum, its liveness probe kills it about every minute. A restart then takes up to 5 minutes."
-        )
-    if probe_needs_all_members(facts):
-        text += (
-            " With etcdctl 3.3 or later in the image, the probe also fails while any member is down."
-            f" In that case, rerun Requorum while enough members are running, or remove {PROBE} by hand:"
-            " move the manifest out of its directory, edit it, and move it back."
-        )
-    return text

@@ -43,11 +43,6 @@ def commands(found: Diagnosis) -> list[tuple[str, str]]:
     return result
 
 
-def starts(found: Diagnosis) -> list[tuple[str, str]]:
-    """Return the commands that start etcd, with their hosts."""
-    return [(host, command) for host, command in commands(found) if "systemctl start etcd" in command]
-
-
 def with_starts(read: Survey) -> Survey:
     """Return the survey as a run judges it that has the steps to start members."""
     return {host: replace(f, may_start=True) if isinstance(f, HostFacts) else f for host, f in read.items()}

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import random
 import subprocess
-from pathlib import Path
 
 import pytest
 import yaml
 
 from requorum.etcd.config.editable import foreign_edits
-from requorum.etcd.config.manifest import UNFORCE_SED, ManifestSource, unforce_command, with_force, without_force
+from requorum.etcd.config.manifest import UNFORCE_SED, ManifestSource, with_force, without_force
 from requorum.etcd.config.model import ConfigError
 from requorum.facts import manifest
 from requorum.parsing.file_secrets import redact_file
@@ -151,14 +150,6 @@ def test_comment_without_its_flag_takes_no_other_line_with_it() -> None:
     text = with_force(MANIFEST).replace("    - --force-new-cluster\n", "")
     stripped = subprocess.run(["sed", UNFORCE_SED], input=text, capture_output=True, text=True, check=True)
     assert (without_force(text), stripped.stdout, parsed(text).forced) == (text, text, False)
-
-
-def test_command_for_the_operator_removes_the_force(tmp_path: Path) -> None:
-    path = tmp_path / "etcd.yaml"
-    path.write_text(with_force(MANIFEST))
-    path.chmod(0o600)
-    subprocess.run(["sh", "-c", unforce_command(str(path))], check=True)
-    assert (path.read_text(), path.stat().st_mode & 0o777, list(tmp_path.iterdir())) == (MANIFEST, 0o600, [path])
 
 
 def test_only_harmless_arguments_are_recorded() -> None:

@@ -16,7 +16,6 @@ from requorum.changes.backup import CopyTree
 from requorum.changes.rollback import RestoreWal
 from requorum.changes.wal import CommitWal, VerifyOnCopy
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
-from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, candidates, describe_loss, describe_uncommitted
 from requorum.engine.fixtures.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
@@ -29,7 +28,7 @@ from requorum.operations.backup import BackupPaths, back_up_data
 from requorum.operations.etcd import commit_wal, move_data_aside
 from requorum.operations.fence import fence_host
 from requorum.problems import Problem
-from tests.unit.builders import STOPPED, conf, data, facts, node, process, unit
+from tests.unit.builders import conf, data, facts, node, process
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
@@ -79,15 +78,6 @@ def disk(tmp_path: Path) -> Disk:
 @pytest.fixture
 def shell() -> LocalShell:
     return LocalShell(alone=True)
-
-
-def printed_restore_command(host: HostFacts) -> str:
-    """Return the command that restores the WAL, taken from the advice for starting etcd manually."""
-    advice = start_command(host)
-    assert "marked its WAL as committed" in advice
-    command, start, _ = advice.splitlines()[-1].partition(" && systemctl start etcd")
-    assert start
-    return command
 
 
 def record_of(disk: Disk, **more: object) -> CommitWal:
@@ -321,12 +311,11 @@ def test_the_wal_can_be_restored_until_etcd_runs(disk: Disk, shell: LocalShell) 
     saved, ran = seen().saved_segment, seen().ran_after_commit
     assert ran == ()
     assert saved.startswith(str(disk.folder / "openshift-backup-requorum-r1/wal" / FIRST))
-    stopped = replace(disk.facts, unit=unit(STOPPED), machine=replace(disk.facts.machine, saved_segment=saved))
-    command = printed_restore_command(stopped)
     with disk.wal.open("ab") as log_of_etcd:
         log_of_etcd.write(b"it runs")
     assert (seen().saved_segment, seen().ran_after_commit) == ("", ("r1",))
-    assert shell.run(command, seconds=10).exit == 0
+    disk.wal.write_bytes(disk.wal.read_bytes().removesuffix(b"it runs"))
+    assert RestoreWal(disk.facts.name, str(disk.wal.parent), str(Path(saved).parent)).do(shell)
     assert disk.wal.read_bytes() == before
     assert (seen().saved_segment, seen().ran_after_commit) == ("", ())
 

@@ -117,11 +117,6 @@ def test_manifest_that_cannot_be_forced_is_refused_before_any_change() -> None:
     assert [problem.code for problem in runtime_of(facts).obstacles(facts)] == ["manifest-not-editable"]
 
 
-def test_advice_restarts_the_kubelet_after_moving_the_manifest() -> None:
-    facts = configured(stopped(0), at=KUBEADM.parked)
-    assert runtime_of(facts).start_advice(facts).endswith(f"mv {KUBEADM.parked} {HOME} && systemctl restart kubelet")
-
-
 def test_harmful_initial_cluster_of_a_running_pod_is_reported() -> None:
     def tasks(state: str, *members: Member) -> str:
         facts = configured(healthy(0), with_arguments(f"- --initial-cluster-state={state}"))

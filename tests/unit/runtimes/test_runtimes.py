@@ -15,7 +15,7 @@ from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, Start
 from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles
-from requorum.diagnosis.preflight.start_failures import down_reasons, start_command
+from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config import env_file
@@ -26,7 +26,6 @@ from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED
-from requorum.facts.service import Unit
 from requorum.operations.backup import BackupPaths
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
@@ -35,7 +34,6 @@ from requorum.runtimes.static_pod import probe as pod_probe
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 from tests.unit.builders import (
-    STOPPED,
     conf,
     data,
     emptied,
@@ -286,27 +284,6 @@ def test_quotes_matter_only_to_docker() -> None:
     )
 
 
-@pytest.mark.parametrize(
-    ("unit", "expected"),
-    [
-        (pod_unit(PARKED), f"has fenced etcd. Run:\n  mv {PARKED} {MANIFEST}"),
-        (pod_unit(ASIDE), f"manifest directory. Run:\n  mv {ASIDE} {MANIFEST}"),
-        (pod_unit(PARKED, forced=True), f"{env_file.UNFORCE} && mv {PARKED} {MANIFEST}"),
-        (pod_unit(node="inactive"), "runs static pods. Run:\n  systemctl start origin-node"),
-        (pod_unit(), "its liveness probe kills it about every minute"),
-        (
-            container_unit(STOPPED),
-            "Run:\n  systemctl start etcd_container",
-        ),
-        (container_unit(STOPPED, fenced=True), f"rm -f /etc/systemd/system/{UNIT}.d/requorum-fence.conf"),
-        (container_unit(STOPPED, forced=True), f"{env_file.UNFORCE} && systemctl start etcd_container"),
-    ],
-)
-def test_start_advice(unit: Unit, expected: str) -> None:
-    forced = replace(conf(0), forced=unit.force_file)
-    assert expected in start_command(facts(0, unit=unit, processes=(), conf=forced))
-
-
 def test_pod_in_back_off_is_judged_by_its_data() -> None:
     """The liveness probe has killed it. It has no process, but no data is lost."""
     waiting = pod_unit(state="activating/no process yet: starting, or in back-off")
@@ -333,7 +310,6 @@ def test_probe_that_needs_all_members_is_recognized(pod: Pod, server: str, needs
     host = facts(0, unit=pod_unit(pod=pod), machine=replace(machine(0), etcd_version=server))
     assert probe_needs_all_members(host) == needs_all
     assert not probe_needs_all_members(facts(0))
-    assert ("while any member is down" in start_command(replace(host, processes=()))) == needs_all
 
 
 def test_strict_probe_is_removed_from_a_running_pod_and_the_restart_awaited() -> None:

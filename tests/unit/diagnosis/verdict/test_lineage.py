@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from requorum.changes.rollback import RestoreWal
-from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import (
     check_advertised_address,
@@ -20,7 +19,6 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker
-from requorum.facts.service import FORCE
 from requorum.operations.etcd import restore_wal_for_rejoin
 from tests.unit.builders import (
     FIVE,
@@ -43,7 +41,6 @@ from tests.unit.builders import (
     recovery_marker,
     stopped,
     survey,
-    unit,
     unreachable,
 )
 from tests.unit.diagnosis.messages import codes, with_starts
@@ -307,10 +304,6 @@ def test_interrupted_forced_start_is_repeated_if_no_member_has_more_data(applied
     )
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
     assert found.loss.startswith(f"Every acknowledged write in the WAL of {name(0)} is kept.")
-
-
-def test_start_advice_removes_a_leftover_force_flag() -> None:
-    assert f"rm -f {FORCE} " in start_command(facts(0, unit=unit("inactive/dead", forced=True)))
 
 
 # A survivor whose WAL a recovery has committed, but that was not forced

@@ -6,13 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import host_of
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from tests.unit.builders import (
-    CRASHED,
     STOPPED,
     conf,
     data,
@@ -232,28 +230,11 @@ def test_host_of_an_unreachable_member_is_found_by_its_name() -> None:
     assert host_of(moved, inventory(), survey(facts(0), unreachable(1), facts(2))) == name(1)
 
 
-def test_etcd_started_by_hand_is_stopped_before_the_unit_starts() -> None:
-    """It holds the ports and the data that the unit needs."""
-    stray = replace(process(), group="/user.slice/user-0.slice/session-3.scope")
-    stopped = facts(0, unit=unit(STOPPED), processes=(stray,))
-    instructions = start_command(stopped)
-    assert instructions.endswith("  kill 100 && tail --pid=100 -f /dev/null && systemctl start etcd")
-    other = replace(stray, group="/system.slice/etcd3.service")
-    assert start_command(replace(stopped, processes=(other,))).endswith(
-        "{ systemctl disable --now etcd3.service || systemctl stop etcd3.service; } && systemctl start etcd"
-    )
-
-
 def test_service_that_contains_a_stray_etcd_is_not_stopped() -> None:
     """Stopping sshd would lock the operator out."""
     stray = replace(process(), group="/system.slice/sshd.service")
-    instructions = start_command(facts(0, unit=unit(STOPPED), processes=(stray,)))
-    assert instructions.endswith("  kill 100 && tail --pid=100 -f /dev/null && systemctl start etcd")
-
-
-def test_start_advice_shows_the_unit_state() -> None:
-    assert "inactive (dead)" in start_command(facts(0, unit=unit(STOPPED)))
-    assert "failed (failed)" in start_command(facts(0, unit=unit(CRASHED)))
+    host = facts(0, unit=unit(STOPPED), processes=(stray,))
+    assert host.advisor.keep_stopped_command(host).endswith("etcd && kill 100 && tail --pid=100 -f /dev/null")
 
 
 def test_only_a_linearizable_read_shows_quorum() -> None:

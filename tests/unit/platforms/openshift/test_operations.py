@@ -15,14 +15,13 @@ from requorum.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
-from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
-from requorum.facts.runtime import ASIDE, MANIFEST
+from requorum.facts.runtime import ASIDE
 from requorum.inventory import HostGroup, Inventory, PlainHost
 from requorum.operations.marker import marker_for
 from requorum.platforms.endpoint_list import SaveOriginal
@@ -309,7 +308,6 @@ def test_moved_master_manifests_are_reported_with_etcds(tmp_path: Path) -> None:
     """etcd can be recovered without them, so they get a note instead of a problem."""
     back = "mv /etc/origin/node/pods-stopped/apiserver.yaml /etc/origin/node/pods/"
     down = replace(on(0, config(0, 1, 2), moved=(back,)), unit=pod_unit(ASIDE))
-    assert start_command(down).splitlines()[-1].startswith(f"  mv {ASIDE} {MANIFEST} && {back}")
     fixture = live.Masters(run_on(tmp_path, down, healthy(1), healthy(2)))
     (note,) = fixture.notes(name(0))
     assert note.endswith(f"Move it back:\n  {back}")
