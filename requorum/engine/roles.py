@@ -304,6 +304,8 @@ class Roles:
 
     def _with_v2(self) -> set[str]:
         """Return the hosts with the v2 API enabled whose keys can be read: from etcd, or without quorum from disk."""
+        if self.diagnosis.down and self.diagnosis.to_start:  # The copy that precedes the start has the v2 store.
+            return set()
         return {
             name
             for name, facts in self.reached.items()

@@ -163,7 +163,7 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     assert_refuses_to_force(done, "no unreachable host has come back", seen, "The verdict is now: restartable")
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="restartable")
-    assert_never_forced(again)
+    assert not [c for c in changes(again) if c.step.startswith("test_force_new_cluster")]
     assert writer.missing(writes, writer.read_all(lab3, back)) == []
 
 
@@ -274,7 +274,7 @@ def test_survivor_starts_with_its_original_wal_if_one_peer_returns(lab3: Lab, tm
     assert is_down(lab3)
     again = run(lab3, inventory=inventory)
     assert_outcome(again, exit=0, outcome="recovered", verdict="restartable")
-    assert_never_forced(again)
+    assert not [c for c in changes(again) if c.step.startswith("test_force_new_cluster")]
     assert [c for c in changes(again) if c.step.startswith("test_start_members") and ".wal." in c.shown]
     assert [writer.missing(writes, writer.read_all(lab3, host)) for host in (SURVIVOR, *LOST[:1])] == [[], []]
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout

@@ -311,13 +311,13 @@ def test_the_wal_can_be_restored_until_etcd_runs(disk: Disk, shell: LocalShell) 
     saved, ran = seen().saved_segment, seen().ran_after_commit
     assert ran == ()
     assert saved.startswith(str(disk.folder / "openshift-backup-requorum-r1/wal" / FIRST))
-    with disk.wal.open("ab") as log_of_etcd:
-        log_of_etcd.write(b"it runs")
-    assert (seen().saved_segment, seen().ran_after_commit) == ("", ("r1",))
-    disk.wal.write_bytes(disk.wal.read_bytes().removesuffix(b"it runs"))
     assert RestoreWal(disk.facts.name, str(disk.wal.parent), str(Path(saved).parent)).do(shell)
     assert disk.wal.read_bytes() == before
     assert (seen().saved_segment, seen().ran_after_commit) == ("", ())
+    assert record_of(disk).do(shell)
+    with disk.wal.open("ab") as log_of_etcd:
+        log_of_etcd.write(b"it runs")
+    assert (seen().saved_segment, seen().ran_after_commit) == ("", ("r1",))
 
 
 def test_the_first_of_two_originals_is_restored(disk: Disk, shell: LocalShell) -> None:
