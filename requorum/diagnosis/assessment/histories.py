@@ -122,11 +122,12 @@ def is_contained(other: HostFacts, kept: HostFacts) -> bool:
         return False
     if is_restored(other) or is_restored(kept) or has_alarm(kept, CORRUPT) or has_alarm(other, CORRUPT):
         return False
+    if revision_of(other) > revision_of(kept):
+        return False
     end = max(data.log.last_index, data.last_committed)
     if removed_at := [change.index for change in forced_changes(kept) if change.node_id == data.node_id]:
         return (
             end < min({*removed_at, *(own.own_entries - data.own_entries)})
-            and revision_of(other) <= revision_of(kept)
             and forced_changes(other) <= forced_changes(kept)
             and kept.name not in other.unrelated_to
             and not first_difference((other, data), (kept, own))

@@ -87,4 +87,6 @@ def find_owner(facts: HostFacts, reached: Sequence[HostFacts], inventory: Invent
     if member.name == facts.conf.name and (owner is None or own_id(owner) != member.id):
         return ""
     name = owner.name if owner else expected_host(member, inventory)
+    if not name and listed and any(set(one.peer_urls) & set(facts.conf.peer_urls) for one in listed.members):
+        return "a host that is not in the inventory"
     return "" if name == facts.name else name

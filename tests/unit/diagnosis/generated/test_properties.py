@@ -34,6 +34,12 @@ EXAMPLES = (
     "current:stopped reverted reverted",
     "diverged crashing:stopped",
     "forced forced+writes PURGED",
+    "diverged current:stopped",
+    "diverged current current:stopped",
+    "current bootstrapped-alone current PURGED CORRUPT",
+    "empty:unlisted cloned:stopped PURGED NOSPACE",
+    "current current cloned:stopped reverted:unlisted cloned:unlisted",
+    "restored+writes crashing:off crashing",
 )
 
 Violations = Iterator[tuple[Outcome, str]]
@@ -71,7 +77,7 @@ def choose(world: World, survivor: Host) -> Outcome:
     lost = [name_of(host) for host in world.hosts if host.is_listed and not host.is_reached]
     lost += [f"m{h.number}" for h in world.hosts if h.number in known and (not h.is_listed or h.kind == "unrelated")]
     outcome = recover(world.state, Decisions(tuple(sorted(lost)), name_of(survivor), accept_loss=True))
-    strangers = {name_of(host) for host in world.reached if host.leader and are_unrelated(host, survivor)}
+    strangers = {name_of(host) for host in world.reached if host.is_running and are_unrelated(host, survivor)}
     naming = Decisions(
         lost=tuple(strangers.intersection(outcome.asked.lost)),
         replace=tuple(strangers.intersection(outcome.asked.replace)),
@@ -118,7 +124,7 @@ def has_outside_cause(world: World) -> bool:
 def is_salvage_due(world: World, outcome: Outcome) -> bool:
     """Return whether the run salvages a host that etcd cannot be forced on. The rehearsals cover what follows."""
     return outcome.salvages and all(
-        host.kind in ("learner", "removed") for host in named(world, outcome.given.survivor)
+        host.disk.member.is_learner or host.kind == "removed" for host in named(world, outcome.given.survivor)
     )
 
 
@@ -132,7 +138,16 @@ def kept_writes(world: World, outcome: Outcome) -> set[str]:
     """Return the source's writes. One that it has skipped is kept as long as a member that stays has it."""
     source = source_of(world, outcome).disk
     staying = {key for host in named(world, *outcome.members) if host.disk for key in host.disk.writes}
-    return set(source.writes) | (staying & {source.skipped})
+    # Without an alarm, stopped members are compared only if their revisions differ (docs/design/diagnosis.md, Limits).
+    is_visible = (
+        source_of(world, outcome).leader
+        or "CORRUPT" in world.options
+        or any(
+            host.is_readable and host.disk and host.disk.log == source.log and not host.disk.skipped
+            for host in world.reached
+        )
+    )
+    return set(source.writes) | (staying & {source.skipped} if is_visible else {source.skipped})
 
 
 def is_whole(world: World, outcome: Outcome) -> bool:
