@@ -100,8 +100,7 @@ def check_no_leftovers(facts: HostFacts) -> list[Problem]:
         summaries.append(
             f"A recovery has removed etcd's liveness probe. The original manifest is {manifest.SAVED_MANIFEST}."
         )
-    remedy = f"{_finish_recovery()}\nUndo manual changes by hand."
-    leftovers = [Problem("recovery-leftover", facts.name, summary, remedy) for summary in summaries]
+    leftovers = [Problem("recovery-leftover", facts.name, summary, _finish_recovery()) for summary in summaries]
     return leftovers + check_no_pending_restarts(facts)
 
 
@@ -163,7 +162,7 @@ def check_same_member_list(reached: Sequence[HostFacts]) -> list[Problem]:
             "check-member-lists-differ",
             "",
             f"The members report different member lists.\n{reports}",
-            "Find out which members have your data, and stop the others.",
+            f"To compare their data and choose which to keep, run `{invocation.command('plan')}`.",
         )
     ]
 

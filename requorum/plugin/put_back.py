@@ -82,6 +82,8 @@ def _describe(run: Run) -> str:
                 f"It will be frozen, its open files will be copied to {directory}, and it will then be killed. "
                 "If the quorum needs this member, writes stop until the recovery has restored it."
             )
+            if run.reached[name].v2.served and any(file.is_deleted for file in source.only_open):
+                what += " These files may lack older v2 keys. Such keys are lost unless another member has them."
         else:
             what = (
                 f"etcd will be stopped, and {source} will be copied to {directory}. "

@@ -16,7 +16,7 @@ KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().item
 COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
 MAKERS = {"Problem": False, "ask_for_salvage": True}
 """What takes a code and returns a problem, and whether that always has flags."""
-MAX_MANUAL = 7
+MAX_MANUAL = 6
 """How many codes still leave a repair to the operator. This number may only fall."""
 
 

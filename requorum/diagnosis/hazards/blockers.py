@@ -8,6 +8,7 @@ from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
 from requorum.diagnosis.preflight.authentication import denial
+from requorum.diagnosis.verdict.survivor import candidates
 from requorum.diagnosis.verdict.unreachable import (
     Survey,
     addresses_of_host,
@@ -17,18 +18,11 @@ from requorum.diagnosis.verdict.unreachable import (
     login_advice,
     reached_hosts,
 )
-from requorum.diagnosis.wording import (
-    RERUN,
-    command,
-    lines,
-    names_of,
-    set_lost,
-)
+from requorum.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
 from requorum.etcd.config.model import split_urls
 from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import PATH as MARKER_PATH
 from requorum.facts.v2_api import MANUAL_V2_ADVICE
 from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.secrets import redact_value
@@ -153,17 +147,19 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
         if facts.marker and facts.marker.forces and facts.marker.survivor not in members
     }
     by_survivor = {marker.survivor: marker for marker in markers.values()}
-    if len(by_survivor) > 1 and len({marker.recovery for marker in markers.values()}) > 1:
+    was_forced = any(facts.forced_by for facts in reached_hosts(survey))
+    is_decided = inventory.decisions.survivor and (inventory.decisions.accept_loss or not was_forced)
+    if len(by_survivor) > 1 and len({marker.recovery for marker in markers.values()}) > 1 and not is_decided:
         summary = lines(
             "The hosts have markers of different recoveries.",
             *(f"{name}: recovery {m.recovery} by {m.operator}, survivor {m.survivor}." for name, m in markers.items()),
         )
-        remedy = lines(
-            "Find out from the operators' reports which recovery forced its survivor last.",
-            "That survivor has the cluster's data. On the hosts with the other marker, run:",
-            command(f"rm {MARKER_PATH}"),
-        )
-        return [Problem("conflicting-recoveries", "", summary, remedy)]
+        latest = max(markers.values(), key=lambda marker: marker.recovery).survivor
+        usable = sorted(members) or [c.name for c in candidates(reached_hosts(survey), keep_tail=True) if not c.refusal]
+        if name := inventory.etcd.survivor or (latest if latest in usable else next(iter(usable), "")):
+            keep = Decisions(survivor=name, accept_loss=was_forced)
+            remedy = f"To keep the data of {name}, {rerun_with(keep)}."
+            return [Problem("conflicting-recoveries", "", summary, remedy, keep)]
     return [
         Problem(
             "forced-data-unavailable",

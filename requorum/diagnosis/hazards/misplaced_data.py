@@ -84,9 +84,10 @@ def find_misplaced_data(
     for facts in hosts:
         if not inventory.host(facts.name).lost and _may_have_newer_data(facts, revision):
             summary, remedy = _explain(facts, revision, max_revision)
-            if keep:
+            lose = "name its host with `--lost`" if keep else set_lost(facts.name)
+            if keep:  # All hosts share this remedy, so that it is printed once.
                 remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
-            abandon = f"To continue without this data, {set_lost(facts.name)}. Writes that only it has are then lost."
+            abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
             decision = keep or Decisions(lost=(facts.name,))
             problems.append(Problem("misplaced-data", facts.name, summary, lines(remedy, abandon), decision))
     return problems

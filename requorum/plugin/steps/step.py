@@ -26,6 +26,7 @@ from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, 
 from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
+from requorum.plugin.steps.logged_errors import with_logged_errors
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 from requorum.remote.step_local import StepLocal
@@ -304,7 +305,7 @@ class _Phase:
             return
         run, failure = current_step().run, self._failure(error, effect)
         if run.mode != "plan" and not isinstance(error, JournalError):
-            failure = _with_full_disks(failure, run)
+            failure = _with_full_disks(with_logged_errors(failure, run), run)
         failure = self._roll_back(failure)
         with suppress(JournalError):  # the failure still reaches the terminal
             self._end("failed", failure)

@@ -13,6 +13,7 @@ from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.facts.process import Process
+from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     DEAF,
     FIVE,
@@ -274,6 +275,15 @@ def test_markers_of_two_recoveries_are_refused() -> None:
     found = refused(leaderless(0, marker=recovery_marker(0)), leaderless(1, marker=other), emptied(2))
     assert codes(found) == [("conflicting-recoveries", "")]
     assert f"{name(1)}: recovery 20261106-0300 by bob@desk, survivor {name(1)}" in proof(found)
+    chosen = with_decisions(inventory(), found.problems[0].decisions)
+    assert str(chosen.decisions) == f"--survivor {name(1)}"
+    forced = survey(
+        emptied(0, marker=recovery_marker(0)), replace(leaderless(1, marker=other), forced_by=other), emptied(2)
+    )
+    assert diagnose(chosen, forced).problems[0].decisions.accept_loss
+    assert diagnose(chosen, survey(emptied(0, marker=recovery_marker(0)), leaderless(1, marker=other), emptied(2))).acts
+    unread = survey(unreachable(0), leaderless(1, marker=other), emptied(2, marker=recovery_marker(0)))
+    assert ("forced-data-unavailable", name(0)) in codes(diagnose(chosen, unread))
 
 
 def test_one_recovery_may_have_changed_its_survivor() -> None:

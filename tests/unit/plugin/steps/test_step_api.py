@@ -14,12 +14,13 @@ import pytest
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.records import WaitBegan
 from requorum.engine.run import Run
+from requorum.facts.activity import ERRORS_COMMAND
 from requorum.plugin.steps import full_disks, waiting
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.problems import Problem
 from requorum.remote import RemoteError
-from tests.unit.builders import inventory
+from tests.unit.builders import inventory, name, stopped, survey
 from tests.unit.local_shell import LocalShell, stand_in
 
 NO_SPACE = Problem("no-space", "a", "/backup is full.", "Free space in /backup.")
@@ -51,6 +52,19 @@ def test_the_failure_block_of_require() -> None:
         "  next:     Free space in /backup.",
         "            Look up no-space in docs/reference/problems.md.",
     ]
+
+
+@pytest.mark.parametrize(("advice", "is_quoted"), [("journalctl -u etcd", True), ("df -h", False)])
+def test_a_failure_quotes_the_log_that_it_refers_to(
+    run: Run, monkeypatch: pytest.MonkeyPatch, advice: str, is_quoted: bool
+) -> None:
+    fake_outputs = {ERRORS_COMMAND: SimpleNamespace(stdout='{"level":"warn","msg":"prober failed","error":"no route"}')}
+    monkeypatch.setattr(run.remotes[name(0)], "run", lambda command, seconds: fake_outputs[command])
+    run.survey = survey(stopped(0))
+    set_current_step(StepContext(run, "test_x", name(0)))
+    with pytest.raises(StepFailedError) as failed, precondition("it is ready", otherwise=advice):
+        require([NO_SPACE])
+    assert ("prober failed: no route" in failed.value.failure.found) is is_quoted
 
 
 def test_different_remedies_say_which_hosts_they_are_for() -> None:
