@@ -37,7 +37,7 @@ def test_fence_stale_member(host: Host) -> None:
         assert fence.is_file, f"{fence.path} is missing."
 
 
-@step(22, "Fence the host that lost its data", on=Role.EMPTIED, when=ACTS, parallel=True)
+@step(22, "Fence the host without the cluster's data", on=Role.EMPTIED, when=ACTS, parallel=True)
 def test_fence_emptied(host: Host, cluster: Cluster) -> None:
     """Whenever a liveness probe kills the survivor, hosts without data could bootstrap an empty cluster.
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.other_process import is_other_etcd
 from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
@@ -259,6 +260,7 @@ def describe_moves(hosts: Hosts) -> tuple[str, ...]:
         + ("Its settings still have" if move.settings or not move.new else "The member list still has")
         + (" the old one, so etcd cannot bind." if move.cannot_bind else " the old one.")
         for facts, move in _moved(hosts)
+        if move.old or facts.name not in hosts.having(Standing.APART)  # Its member list is discarded with its data.
     )
 
 

@@ -137,7 +137,8 @@ def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
 def _moves(run: Run) -> Iterator[Item]:
     """Yield the members that will get a new address."""
     for name in run.hosts(Role.FINAL_MEMBERS):
-        if name in run.reached and (move := run.reached[name].move):
+        move = run.reached[name].move if name in run.reached else None
+        if move and (move.old or name not in run.current_diagnosis.other_cluster):
             edit = " Its settings will be edited." if move.settings else ""
             yield "Address", f"{name}. Its member will move {move.route}.{edit}"
 

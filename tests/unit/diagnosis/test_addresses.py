@@ -314,6 +314,14 @@ def test_only_member_with_the_default_url_and_name_is_not_forced() -> None:
     assert verdict(stayed(0, healthy(0, listed))).verdict is Verdict.UNFINISHED
 
 
+def test_member_of_a_discarded_history_is_not_said_to_move() -> None:
+    hosts = [stayed(n, healthy(n, (replace(member(n), peer_urls=("http://localhost:2380",)),))) for n in (0, 1)]
+    given = inventory(*hosts)
+    found = diagnose(replace(given, etcd=replace(given.etcd, survivor=name(0), accept_loss=True)), survey(*hosts))
+    assert hosts[1].move is not None
+    assert [line.partition(":")[0] for line in found.proof if "Its peer URL has changed" in line] == [name(0)]
+
+
 def test_data_on_hosts_with_other_names_and_addresses_needs_no_decision() -> None:
     found = verdict(*(located(stopped(n), settings(n, new(n), ETCD_NAME=f"new{n}"), new(n)) for n in THREE))
     assert (found.verdict, found.acts, ALL_READ in found.loss) == (Verdict.LOST, True, True)
