@@ -25,9 +25,6 @@ from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_o
 LOST = ["etcd-1", "etcd-2"]
 """The hosts that are lost in a three-member cluster. etcd-0 survives."""
 
-ASIDE = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-backup-member"
-"""The command that the advice gives for moving a member's data aside."""
-
 LATER = 100
 """The number of keys that `stale_runs` writes after it has stopped etcd-4."""
 
@@ -108,6 +105,19 @@ def restarts(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventor
     done = run(lab, inventory=inventory)
     assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=says)
     assert_never_forced(done)
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
+    return done
+
+
+def follows(lab: Lab, refusal: Done, verdict: str, writes: Iterable[Write], says: Iterable[str] = ()) -> Done:
+    """Run the command that a refusal ends with, and assert that every member is back with these writes."""
+    printed = re.findall(r"^ +pytest (runbook/ .+)", refusal.output, re.MULTILINE)
+    assert printed, refusal.output
+    paths = dict(re.findall(r"--(inventory|reports) (\S+)", printed[-1]))
+    words = shlex.split(re.sub(r"--(inventory|reports) \S+", "", printed[-1]))
+    done = run(lab, *words, inventory=Path(paths["inventory"]))
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return done

@@ -7,8 +7,17 @@ from __future__ import annotations
 
 import pytest
 
-from lab import Lab, checksums, wait
-from tests.rehearsal.hazards import empty, healthy_with_writes, put, refused, start, stop
+from lab import Lab, wait
+from tests.rehearsal.hazards import (
+    assert_never_forced,
+    empty,
+    healthy_with_writes,
+    put,
+    recovers,
+    refused,
+    start,
+    stop,
+)
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 
 full = pytest.mark.full
@@ -26,7 +35,7 @@ def _replace_data(lab: Lab, host: str, data: str) -> None:
 
 
 @pytest.mark.full
-def test_old_copy_of_a_member_on_another_host_is_refused(lab3: Lab) -> None:
+def test_old_copy_of_a_member_on_another_host_is_discarded(lab3: Lab) -> None:
     """An old backup of etcd-0 was restored on etcd-1. Taking it for the member would lose 100 writes."""
     healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
@@ -37,42 +46,34 @@ def test_old_copy_of_a_member_on_another_host_is_refused(lab3: Lab) -> None:
     stop(lab3, lab3.hosts)
     empty(lab3, ["etcd-2"])
     _replace_data(lab3, "etcd-1", old)
-    says = [
-        "etcd-0.example.com and etcd-1.example.com have the data of the same member",
-        "which host has the member's own data",
-    ]
-    refused(lab3, "unproven", says)
-
-    at = lab3.record.spec.data_dir
-    lab3.run("etcd-1", f"mv {at}/member /root/copy")
-    done = run(lab3)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
+    says = ["etcd-1.example.com has the data of the member of etcd-0.example.com", "The survivor has every write"]
+    recovers(lab3, writes, says)
 
 
 @full
-def test_member_running_on_two_hosts_is_refused(lab3: Lab) -> None:
-    healthy_with_writes(lab3)
+def test_member_running_on_two_hosts_keeps_its_own_host(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
     _replace_data(lab3, "etcd-2", _archive_data(lab3, "etcd-0"))
     start(lab3, lab3.hosts)
     wait.until(lambda: lab3.run("etcd-2", "pgrep -x etcd", check=False).returncode == 0, "etcd-2 runs", 30)
-    says = ["etcd-0.example.com and etcd-2.example.com have the data of the same member", "Delete nothing"]
-    # The two copies keep winning and losing elections.
-    volatile = ("process etcd", "etcd revision", "etcd members", checksums.DEAF, f"{lab3.record.spec.data_dir}/member")
-    refused(lab3, "unproven", says, by_itself=volatile)
+    lab3.wait_healthy(["etcd-0", "etcd-1"])
+    done = run(lab3)
+    says = ["etcd-2.example.com has the data of the member of etcd-0.example.com", "The survivor has every write"]
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=says)
+    assert_never_forced(done)
+    assert_cluster_complete(lab3, writes)
 
 
 @full
-def test_swapped_data_of_two_hosts_is_reported(lab3: Lab) -> None:
-    healthy_with_writes(lab3)
+def test_swapped_data_of_two_hosts_is_replaced(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
     one, other = _archive_data(lab3, "etcd-1"), _archive_data(lab3, "etcd-2")
     _replace_data(lab3, "etcd-1", other)
     _replace_data(lab3, "etcd-2", one)
-    says = ["[members-stopped]", "--survivor"]
-    done = refused(lab3, "restartable", says)
-    assert "ETCD_LISTEN_PEER_URLS" not in done.output
+    says = ["etcd-1.example.com has the data of the member of etcd-2.example.com", "The survivor has every write"]
+    assert "ETCD_LISTEN_PEER_URLS" not in recovers(lab3, writes, says).output
 
 
 @full

@@ -23,6 +23,7 @@ from tests.rehearsal.hazards import (
     bootstrap_cluster,
     change_a_value,
     empty,
+    follows,
     healthy,
     healthy_with_writes,
     recovers,
@@ -85,15 +86,13 @@ def test_unfenced_emptied_hosts_bootstrap_their_own_cluster(lab3: Lab) -> None:
     assert writer.read_all(lab3, "etcd-1") == {}
 
 
-def test_cluster_bootstrapped_while_the_survivor_was_stopped_is_refused(lab3: Lab) -> None:
-    _bootstrapped(lab3)
+def test_serving_bootstrapped_cluster_without_writes_is_discarded(lab3: Lab) -> None:
     says = [
-        "The running cluster is behind a member that does not respond",
-        "etcd-0.example.com is at revision 201 and has committed entry ",
-        "The running cluster is at revision 1, entry ",
-        "Do not start etcd on etcd-0.example.com",
+        "etcd-1.example.com bootstrapped yes 1 0",
+        "No user has written to it",
+        "The survivor is etcd-0.example.com",
     ]
-    refused(lab3, "unproven", says)
+    recovers(lab3, _bootstrapped(lab3), says)
 
 
 @full
@@ -120,21 +119,6 @@ def test_stopped_bootstrapped_cluster_without_writes_is_ignored(lab3: Lab) -> No
     recovers(lab3, writes, says)
 
 
-@full
-def test_stopped_bootstrapped_cluster_with_writes_is_refused(lab3: Lab) -> None:
-    """All hosts have the same member IDs. If they were started together, Raft would mix the two histories."""
-    _bootstrapped(lab3)
-    written(lab3, 100, LOST)
-    stop(lab3, LOST)
-    says = [
-        "two clusters with the same IDs",
-        "etcd-0.example.com and etcd-1.example.com have committed different entries at index",
-        "Do not start etcd on both",
-    ]
-    done = refused(lab3, "unproven", says)
-    assert "systemctl start etcd" not in done.flat
-
-
 def _grow_wal(lab: Lab, hosts: Sequence[str]) -> None:
     """Write until the start of the WAL is outside the two 64 MB segments that a survey reads."""
     client = lab.client(hosts[0])
@@ -147,17 +131,14 @@ def _grow_wal(lab: Lab, hosts: Sequence[str]) -> None:
 def test_bootstrapped_cluster_with_writes_is_refused_next_to_a_long_wal(lab3: Lab) -> None:
     """Any cluster in real use has a long WAL. No entry is in both WALs, so the new members merely seem to be behind."""
     healthy_with_writes(lab3)
-    written(lab3)
+    writes = written(lab3)
     _grow_wal(lab3, ["etcd-0"])
     bootstrap_cluster(lab3, LOST)
     written(lab3, 50, LOST)
     stop(lab3, LOST)
-    says = [
-        "have no WAL entry in common. They have different records at the same revision",
-        "Keep one and move the other",
-    ]
-    done = refused(lab3, "unproven", says)
+    done = refused(lab3, "unproven", ["2 separate histories", "--survivor etcd-0.example.com --accept-loss"])
     assert "systemctl start etcd" not in done.flat
+    follows(lab3, done, "lost", writes)
 
 
 @full

@@ -9,8 +9,8 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
-from tests.rehearsal.hazards import LOST, force_by_hand, refused, start, stop
-from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, state, written
+from tests.rehearsal.hazards import LOST, follows, force_by_hand, refused, start, stop
+from tests.rehearsal.runbook_runs import Done, assert_outcome, run, state, written
 
 
 def _forced_by_hand(lab: Lab) -> list[Write]:
@@ -43,18 +43,11 @@ def _assert_split_refused(lab: Lab) -> Done:
 def test_stopped_forced_member_next_to_the_old_quorum_is_refused(lab3: Lab) -> None:
     """If started, etcd-0 would serve as a second cluster and reject the others as removed. No counter reveals this."""
     writes = _forced_by_hand(lab3)
+    stop(lab3, LOST)  # Which WAL Raft considers newest now depends on how many elections each side has held.
     _assert_split_refused(lab3)
-    again = run(lab3, "--survivor", "etcd-1.example.com", "--accept-loss")
-    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
-
-
-@pytest.mark.full
-def test_split_history_is_refused_when_all_members_are_stopped(lab3: Lab) -> None:
-    """All three have data. Which WAL Raft considers newest depends on how many elections each side has held."""
-    _forced_by_hand(lab3)
-    stop(lab3, LOST)
-    _assert_split_refused(lab3)
+    start(lab3, LOST)
+    lab3.wait_healthy(LOST)
+    follows(lab3, _assert_split_refused(lab3), "degraded", writes)
 
 
 @pytest.mark.full
@@ -71,10 +64,9 @@ def test_lagging_member_forced_by_hand_is_refused(lab3: Lab) -> None:
         return writes
 
     writes = state(lab3, "hazard-lagged-and-forced-by-hand", make)
-    undecided = refused(lab3, "unproven", ["[split-history]", "It has every write of the other histories."])
+    undecided = refused(lab3, "unproven", ["[split-history]", "It has every write of the others."])
     assert "--survivor etcd-0" not in undecided.flat
     behind = run(lab3, "--survivor", "etcd-0.example.com")
     assert_outcome(behind, exit=6, outcome="refused", verdict="unproven", says=["and 95 more", "--accept-loss"])
-    again = run(lab3, "--survivor", "etcd-1.example.com")
-    assert_outcome(again, exit=0, outcome="recovered", verdict="restartable", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
+    assert "--accept-loss" not in undecided.flat
+    follows(lab3, undecided, "restartable", writes)

@@ -20,6 +20,7 @@ from tests.rehearsal.hazards import (
     edited,
     empty,
     firewall,
+    follows,
     healthy,
     healthy_with_writes,
     line_of,
@@ -332,20 +333,11 @@ def _second_cluster(lab: Lab) -> None:
 
 
 @full
-def test_two_healthy_clusters_are_refused(lab3: Lab) -> None:
-    with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
-    says = [
-        "[member-lists-differ]",
-        *(f"{host.name} reports cluster " for host in lab3.hosts),
-        "Find out which members your clients write to",
-    ]
+def test_two_clusters_need_a_decision_whether_they_serve_or_not(lab3: Lab) -> None:
+    writes = with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
+    says = ["[other-cluster-bootstrapped]", "differs in only.", "The data on etcd-2.example.com has", "--accept-loss"]
     refused(lab3, "unproven", says)
-
-
-@full
-@pytest.mark.parametrize("stopped", [["etcd-2"], ["etcd-0", "etcd-1", "etcd-2"]], ids=["one", "both"])
-def test_two_clusters_are_refused_when_one_or_both_are_stopped(lab3: Lab, stopped: list[str]) -> None:
-    with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
-    stop(lab3, stopped)
-    says = ["etcd-2.example.com has data of cluster", "give each its own inventory"]
+    stop(lab3, ["etcd-2"])
     refused(lab3, "unproven", says)
+    stop(lab3, lab3.hosts)
+    follows(lab3, refused(lab3, "unproven", says), "restartable", writes)

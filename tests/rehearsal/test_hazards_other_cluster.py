@@ -30,7 +30,9 @@ from tests.stored_keys import keys_at
 pytestmark = pytest.mark.full
 
 REFUSAL = ["[other-cluster-bootstrapped]", "--survivor etcd-0.example.com --accept-loss"]
+BOOTSTRAPPED_ALONE = "etcd-2.example.com lost its data and has bootstrapped another cluster"
 NEW_KEYS = [b"/new/a", b"/new/b"]
+DIFFERENCE = "differs in /new/a, /new/b"
 NEW_VALUE = "only-in-the-other-cluster"
 
 
@@ -77,11 +79,11 @@ def _start_survivor(lab: Lab) -> None:
 
 def test_stopped_survivor_is_recovered_with_the_two_lines(lab3: Lab, tmp_path: Path) -> None:
     writes, inventory = _other_cluster(lab3), _accepting(lab3, tmp_path)
-    contents = ["Revision: 3. Keys: 2.", "etcd-0.example.com is at revision 201"]
+    contents = ["etcd-0.example.com - no 201", "etcd-1.example.com bootstrapped yes 3 2", DIFFERENCE]
     _assert_refused(lab3, *REFUSAL, *contents)
     assert_outcome(run(lab3, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost", says=contents)
     done = recovers(lab3, writes, [*contents, "Remove `accept_loss: true`"], inventory=inventory)
-    assert "Keys: 2." in done.report.read_text(encoding="utf-8")
+    assert DIFFERENCE in done.report.read_text(encoding="utf-8")
     _assert_backed_up_and_discarded(lab3, done, "etcd-1")
     assert_outcome(run(lab3, inventory=inventory), exit=0, outcome="healthy", verdict="healthy")
 
@@ -109,11 +111,11 @@ def test_running_survivor_is_stopped_first_and_an_abort_protects_it(lab3: Lab, t
     """It follows the other cluster's leader, and would take its entries once that WAL is the longer one."""
     writes, inventory = _other_cluster(lab3), _accepting(lab3, tmp_path)
     _start_survivor(lab3)
-    _assert_refused(lab3, *REFUSAL, "Stop etcd on etcd-0.example.com now")
+    _assert_refused(lab3, *REFUSAL, "Decide soon: etcd is running on etcd-0.example.com")
     killed(lab3, "test_list_only_survivor[etcd-0.example.com] change 1", "after", inventory)
     assert_outcome(run(lab3, "--abort", inventory=inventory), exit=0, outcome="aborted", verdict="lost")
     assert [bool(lab3.run(host, "pidof etcd || true").stdout) for host in lab3.hosts] == [True, False, False]
-    _assert_backed_up_and_discarded(lab3, recovers(lab3, writes, ["Keys: 2."], inventory=inventory), "etcd-2")
+    _assert_backed_up_and_discarded(lab3, recovers(lab3, writes, [DIFFERENCE], inventory=inventory), "etcd-2")
 
 
 def test_survivor_that_serves_together_with_the_other_cluster(lab3: Lab, tmp_path: Path) -> None:
@@ -126,7 +128,7 @@ def test_survivor_that_serves_together_with_the_other_cluster(lab3: Lab, tmp_pat
     _start_survivor(lab3)
     lab3.wait_healthy()
     _assert_refused(lab3, *REFUSAL)
-    done = recovers(lab3, writes, ["Keys: 302.", "is serving together with that cluster"], inventory=inventory)
+    done = recovers(lab3, writes, [DIFFERENCE, "is serving with that cluster"], inventory=inventory)
     _assert_backed_up_and_discarded(lab3, done, "etcd-1")
 
 
@@ -141,7 +143,7 @@ def test_crash_looping_survivor(lab3: Lab, tmp_path: Path) -> None:
     lab3.run("etcd-0", f"systemd-run --unit=crash sh -c '{loop.replace('$', '$$')}'")
     restarts = "systemctl show etcd -p NRestarts --value"
     wait.until(lambda: int(lab3.run("etcd-0", restarts).stdout) > 0, "etcd was restarted", 30)
-    _assert_backed_up_and_discarded(lab3, recovers(lab3, writes, ["Keys: 2."], inventory=inventory), "etcd-1")
+    _assert_backed_up_and_discarded(lab3, recovers(lab3, writes, [DIFFERENCE], inventory=inventory), "etcd-1")
 
 
 def _cluster_of_one(lab: Lab) -> list[Write]:
@@ -168,8 +170,8 @@ def _cluster_of_one(lab: Lab) -> list[Write]:
 def test_first_host_bootstraps_alone_next_to_the_only_survivor(lab3: Lab, tmp_path: Path) -> None:
     writes, inventory = _cluster_of_one(lab3), _accepting(lab3, tmp_path)
     empty(lab3, ["etcd-1"])
-    _assert_refused(lab3, *REFUSAL, "under the old cluster ID")
-    _assert_backed_up_and_discarded(lab3, recovers(lab3, writes, ["Keys: 2."], inventory=inventory), "etcd-2")
+    _assert_refused(lab3, *REFUSAL, BOOTSTRAPPED_ALONE)
+    _assert_backed_up_and_discarded(lab3, recovers(lab3, writes, [DIFFERENCE], inventory=inventory), "etcd-2")
 
 
 def test_first_host_bootstraps_alone_next_to_a_quorum(lab3: Lab, tmp_path: Path) -> None:
@@ -178,7 +180,7 @@ def test_first_host_bootstraps_alone_next_to_a_quorum(lab3: Lab, tmp_path: Path)
     start(lab3, ["etcd-0", "etcd-1"])
     lab3.wait_healthy(["etcd-0", "etcd-1"])
     done = run(lab3, inventory=inventory)
-    says = ["etcd-2.example.com bootstrapped another cluster", "3 of 3 members"]
+    says = [BOOTSTRAPPED_ALONE, "3 of 3 members"]
     assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=says)
     assert_never_forced(done)
     assert_cluster_complete(lab3, writes)

@@ -22,6 +22,7 @@ from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
     empty,
+    follows,
     healthy_with_writes,
     inventory_with_survivor,
     recovers,
@@ -233,13 +234,13 @@ def _add_learner(lab: Lab) -> None:
 
 
 @full
-def test_learner_is_never_the_survivor(lab3: Lab) -> None:
-    healthy_with_writes(lab3)
+def test_learner_is_salvaged_instead_of_forced(lab3: Lab) -> None:
+    writes = healthy_with_writes(lab3)
     _add_learner(lab3)
     stop(lab3, ["etcd-2"])
     empty(lab3, ["etcd-0", "etcd-1"])
     says = ["etcd-2.example.com cannot be the survivor. It is a learner", "Restore the cluster from a snapshot"]
-    refused(lab3, "unproven", says)
+    assert_never_forced(follows(lab3, refused(lab3, "unproven", says), "restore", writes))
 
 
 @full
@@ -262,13 +263,14 @@ def test_learner_that_outlasts_the_forced_start_is_replaced(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-def test_removed_member_is_never_the_survivor(lab3: Lab) -> None:
+def test_removed_member_is_salvaged_instead_of_forced(lab3: Lab) -> None:
     """The leader is removed, because a follower may exit before it learns that its removal is committed."""
-    healthy_with_writes(lab3)
+    writes = healthy_with_writes(lab3)
     lab3.lead("etcd-2")
     remove_member(lab3, "etcd-2")
     show = "systemctl show --property=ActiveState --value etcd"
     wait.until(lambda: lab3.run("etcd-2", show).stdout.strip() == "inactive", "etcd-2 has ended", 30)
     empty(lab3, ["etcd-0", "etcd-1"])
     says = ["etcd-2.example.com cannot be the survivor. It was removed and is not in its own member list"]
-    refused(lab3, "unproven", [*says, "Restore the cluster from a snapshot"])
+    done = refused(lab3, "unproven", [*says, "Restore the cluster from a snapshot"])
+    assert_never_forced(follows(lab3, done, "restore", writes))

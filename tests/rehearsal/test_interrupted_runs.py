@@ -14,12 +14,13 @@ from lab.writer import Write
 from requorum.audit.records import CommandRan
 from requorum.facts.service import FENCE
 from tests.rehearsal.hazards import (
-    ASIDE,
     LATER,
     LOST,
     edited,
     empty,
+    follows,
     inventory_with_survivor,
+    recovers,
     refused,
     stale_member_running,
     start,
@@ -161,7 +162,7 @@ def _crash(lab: Lab, writes: list[Write], members: list[str]) -> None:
 @pytest.mark.full
 def test_marked_hosts_bootstrap_a_cluster_after_the_run_is_killed(lab3: Lab) -> None:
     """Every host has a marker after step 20. That must not make a cluster bootstrapped later count as the original one."""
-    broken(lab3, LOST, "destroyed")
+    writes = broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": "test_fence[etcd-1.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     assert in_parallel(lambda host: lab3.run(host, "cat /var/lib/requorum/recovery.json").stdout, lab3.hosts)
@@ -170,9 +171,9 @@ def test_marked_hosts_bootstrap_a_cluster_after_the_run_is_killed(lab3: Lab) -> 
     lab3.wait_healthy([lab3.host(host) for host in LOST])
     written(lab3, 100, LOST)
     stop(lab3, LOST)
-    says = ["[reused-cluster-ids]", "have committed different entries at index", "Do not start etcd on both."]
-    done = refused(lab3, "unproven", says)
+    done = refused(lab3, "unproven", ["[other-cluster-bootstrapped]", "--survivor etcd-0.example.com --accept-loss"])
     assert "systemctl start etcd" not in done.flat
+    follows(lab3, done, "lost", writes)
 
 
 @pytest.mark.full
@@ -191,28 +192,18 @@ def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
     write_conf(lab3, "etcd-0", "ETCD_INITIAL_CLUSTER_STATE", "new")
     start(lab3, ["etcd-0"])
     lab3.wait_healthy(["etcd-0"])
-    says = [
-        "[foreign-cluster]",
-        "Nothing was ever written to etcd-0.example.com. An emptied etcd bootstraps by itself.",
-        "Keep the data of etcd-1.example.com. It has more than the running cluster.",
-        f"stop etcd there. On etcd-0.example.com, move the data aside and keep it: {ASIDE}",
-    ]
-    done = refused(lab3, "unproven", says)
-    assert "etcd-1.example.com, move the data aside" not in done.flat
-    stop(lab3, ["etcd-0"])
-    lab3.run("etcd-0", ASIDE)
-    again = run(lab3)
-    assert_outcome(again, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
+    recovers(
+        lab3, writes, ["The other cluster on etcd-0.example.com is discarded", "The survivor is etcd-1.example.com"]
+    )
 
 
 @pytest.mark.full
 def test_marked_survivor_forms_a_quorum_with_an_emptied_host(lab3: Lab, tmp_path: Path) -> None:
     """The run is killed before the forced start. An unreachable host then returns with 100 writes that the quorum lacks."""
     lab3.run("etcd-1", "systemctl disable etcd")
-    written(lab3)
+    writes = written(lab3)
     stop(lab3, ["etcd-0"])
-    written(lab3, 100, LOST)
+    writes += written(lab3, 100, LOST)
     lab3.power_off("etcd-1")
     empty(lab3, ["etcd-2"])
     inventory = declared_lost(lab3, ["etcd-1"], tmp_path / "inventory.yaml")
@@ -225,12 +216,8 @@ def test_marked_survivor_forms_a_quorum_with_an_emptied_host(lab3: Lab, tmp_path
     start(lab3, ["etcd-0"])
     lab3.wait_healthy([lab3.host(host) for host in ("etcd-0", "etcd-2")])
     lab3.boot("etcd-1")
-    says = [
-        "[reused-cluster-ids] The running cluster is behind a member that does not respond.",
-        "etcd-1.example.com is at revision ",  # it lost power, so its database may be short of 301
-        "Do not start etcd on etcd-1.example.com",
-    ]
-    refused(lab3, "unproven", says, inventory=inventory)
+    refused(lab3, "unproven", ["[split-history]", "Do not start or restart etcd"], inventory=inventory)
+    follows(lab3, refused(lab3, "unproven", ["The recommended survivor is etcd-1.example.com"]), "lost", writes)
 
 
 @pytest.mark.parametrize(
