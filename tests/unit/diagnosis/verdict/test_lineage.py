@@ -43,6 +43,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.choices import assert_choice
 from tests.unit.diagnosis.messages import codes, with_starts
 
 GONE = (node(1), node(2))
@@ -88,9 +89,7 @@ def test_old_quorum_does_not_count_against_a_survivor_forced_by_a_recovery(how: 
 
 
 def test_manually_forced_member_does_not_overrule_a_running_quorum() -> None:
-    found = diagnose(inventory(), survey(healthy(0, ALONE), *old_quorum()))
-    assert found.verdict is Verdict.UNPROVEN
-    assert codes(found) == [("member-lists-differ", "")]
+    assert_choice(survey(healthy(0, ALONE), *old_quorum()), "has dropped the member of", keeps=1, discards=[0])
 
 
 def test_two_clusters_that_removed_each_other_stop_the_run() -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.diagnosis.assessment.hosts import Assessment, Standing
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import host_of
 from requorum.facts.host import HostFacts
@@ -24,6 +25,7 @@ from tests.unit.builders import (
     members,
     name,
     names,
+    node,
     peer,
     process,
     recovery_marker,
@@ -32,6 +34,7 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
+from tests.unit.diagnosis.choices import assert_choice
 from tests.unit.diagnosis.messages import advice, codes, proof
 
 
@@ -43,6 +46,7 @@ def test_healthy_when_all_members_respond_and_nothing_is_pending() -> None:
         survivor=name(0),
         loss="None. The cluster has quorum.",
         members=names(0, 1, 2),
+        assessments=tuple(Assessment(name(n), Standing.OWN, f"{node(n):x}") for n in range(3)),
     )
     assert found.may_continue
     assert not found.acts
@@ -127,10 +131,11 @@ def test_member_that_is_not_in_the_inventory_stops_the_run() -> None:
 
 
 def test_differing_member_lists_are_unproven() -> None:
-    found = diagnose(inventory(2), survey(healthy(0, members(0)), healthy(1, members(1), cluster=0xC2)))
-    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
-    assert "cluster c1" in proof(found)
-    assert "cluster c2" in proof(found)
+    hosts = survey(healthy(0, members(0)), healthy(1, members(1), cluster=0xC2))
+    assert_choice(hosts, f"{name(0)} has data of cluster c1, and {name(1)} of c2.", keeps=0, discards=[1])
+    changing = diagnose(inventory(), survey(healthy(0), healthy(1), healthy(2, members(0, 1, 2, 3))))
+    assert (changing.verdict, codes(changing)) == (Verdict.UNPROVEN, [("member-lists-differ", "")])
+    assert changing.problems[0].decisions.replace == names(2)
 
 
 # Work left by an earlier recovery
