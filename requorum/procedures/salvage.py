@@ -75,21 +75,24 @@ class SalvageProcedure(RestoreProcedure):
         return self._begin(found, asked, None)
 
     def _begin(self, found: Diagnosis, asked: Replayed, given: Snapshot | None) -> Diagnosis:
-        run = self.run
+        run, apart = self.run, () if asked.to_revision else found.other_cluster
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
         if problems and not asked.to_revision and not salvage.is_chosen(found, run.inventory):
             named = {problem.host for problem in problems if problem.host}
             others = (problem for problem in found.problems if problem.host not in named)
             return salvage.with_offer(_refusal(*problems, *others), salvage.ONCE_RESOLVED)
         try:
-            found = _refusal(*problems) if problems else self._judge(self._replayer.choose(asked, given))
+            found = _refusal(*problems) if problems else self._judge(self._replayer.choose(asked, given, apart))
         except SnapshotError as error:
             if not asked.to_revision:  # The list of snapshots is then the next step.
                 has_advice = error.problem.code != "nothing-to-replay"
                 return found.refused([error.problem if has_advice else replace(error.problem, remedy="")], first=True)
             found = _refusal(error.problem)
         run.options = {**run.options, _SALVAGES: "yes"}
-        return found
+        dropped = (
+            f"\nAny write that is only in the other history on {', '.join(apart)} is lost. It stays in the backups."
+        )
+        return replace(found, loss=found.loss + dropped) if apart and found.loss else found
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> Diagnosis | None:
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""

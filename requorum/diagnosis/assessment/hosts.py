@@ -97,7 +97,8 @@ def as_fenced(survey: Survey, selection: Selection) -> Survey:
             # The original data may still be near a bootstrapped one.
             near = facts.machine.nearby_data if facts.name in selection.bootstrapped else ()
             emptied = replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None)
-            found[facts.name] = replace(emptied, machine=replace(facts.machine, nearby_data=near))
+            move = facts.move if facts.move and facts.move.old else None  # Its member list no longer counts.
+            found[facts.name] = replace(emptied, move=move, machine=replace(facts.machine, nearby_data=near))
         elif facts in selection.entangled:
             found[facts.name] = replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=facts.on_disk)
         elif has_history(facts) or facts.name in superseded:

@@ -240,11 +240,12 @@ def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) ->
         known |= {url for f in history.hosts for _, url in f.conf.initial_cluster}
         return {url for url in known if host_of(url) not in THIS_MACHINE}
 
+    related = urls(kept).union(*(urls(one) for one, _ in found.others if urls(one) & urls(kept)))
     return tuple(
         name
         for one, lacks in found.others
         if lacks.is_loss and not lacks.has_common_key and one.best.cluster_id != kept.best.cluster_id
-        if urls(one).isdisjoint(urls(kept)) and (one.best.processes or not inventory.decisions.accept_loss)
+        if urls(one).isdisjoint(related) and (one.best.processes or not inventory.decisions.accept_loss)
         for name in one.names
         if not inventory.host(name).replace
     )

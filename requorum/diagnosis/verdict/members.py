@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from requorum.diagnosis.assessment.hosts import REQUESTED, Assessment, Standing, assess_hosts
+from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, REQUESTED, Assessment, Standing, assess_hosts
 from requorum.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, Means
 from requorum.diagnosis.assessment.versions import Disagreement, find_disagreement
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
@@ -265,6 +265,10 @@ def classify(
         rejected = {f.name: REQUESTED for f in current if inventory.host(f.name).replace and f.api.is_healthy}
         rejected.update(disagreement.rejected if disagreement else {})
     assessed = {one.host: one for one in (*assess_hosts(inventory, survey, current, ranked, rejected), *discarded)}
+    # The comparison has dealt with the data of an earlier survivor, unless that is gone.
+    given_up = {
+        name for name, one in assessed.items() if one.reason == OTHER_HISTORY and inventory.decisions.accept_loss
+    }
     restored = find_restored_cluster(reached)
     since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
     lost_survivors = find_lost_survivors(inventory, survey, current)
@@ -273,7 +277,9 @@ def classify(
         survey=survey,
         assessments=assessed,
         removed_by=removed_by,
-        lost_survivors={name: lost for name, lost in lost_survivors.items() if lost.recovery >= since},
+        lost_survivors={
+            name: lost for name, lost in lost_survivors.items() if lost.recovery >= since and name not in given_up
+        },
         candidates=tuple(replace(c, fault=assessed[c.name].reason) for c in ranked),
         join_rollback=unfinished_join_rollback(current),
         disagreement=disagreement,

@@ -14,6 +14,7 @@ from typing import TypeVar
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.histories import has_history
+from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.diagnosis.assessment.selection import is_loss_accepted
 from requorum.diagnosis.hazards import blockers, deleted_data, misplaced_data
@@ -479,6 +480,11 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     keep = Decisions(survivor=hosts.inventory.etcd.survivor or reporting[0])
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
+    if REPLACE not in hosts.means.repairs:
+        remedy, keep = (
+            "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py.",
+            Decisions(),
+        )
     return [Problem("alarm-corrupt", "", summary, remedy, keep)]
 
 

@@ -7,6 +7,7 @@ chose, the next one is tried.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -44,13 +45,16 @@ class Replayer:
         """Remove the temporary copies."""
         self._cleanup.close()
 
-    def choose(self, asked: Replayed, given: Snapshot | None) -> Snapshot:
-        """Return the snapshot, which is a prediction until `carry_out` has run. Raises SnapshotError."""
-        state = [_state_of(facts) for facts in self._run.reached.values()]
+    def choose(self, asked: Replayed, given: Snapshot | None, without: Collection[str] = ()) -> Snapshot:
+        """Return the snapshot, which is a prediction until `carry_out` has run. Raises SnapshotError.
+
+        The files of the hosts in `without` are not used, because they belong to another history.
+        """
+        state = [_state_of(facts) for facts in self._run.reached.values() if facts.name not in without]
         if self._result is None or state != self._state:
             self._reset(state)
             try:
-                sources = self._open_sources(given)
+                sources = self._open_sources(given, without)
                 self._result = self._adopt(sources, sources.choose(asked.target), asked)
             except SnapshotError as error:
                 self._result = error
@@ -140,9 +144,10 @@ class Replayer:
         self.close()
         self._state, self._result, self._pending = state, None, None
 
-    def _open_sources(self, given: Snapshot | None) -> Sources:
+    def _open_sources(self, given: Snapshot | None, without: Collection[str] = ()) -> Sources:
         run = self._run
-        sources = Sources(run.inventory, run.remotes, run.reached.values(), run.folder.parent, given)
+        hosts = [facts for name, facts in run.reached.items() if name not in without]
+        sources = Sources(run.inventory, run.remotes, hosts, run.folder.parent, given)
         self._cleanup.callback(sources.close)
         return sources
 

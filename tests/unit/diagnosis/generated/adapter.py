@@ -37,7 +37,7 @@ class Outcome:
     @property
     def salvages(self) -> bool:
         """The run goes on to salvage data that cannot be forced. The fake hosts have no files for that."""
-        return self.codes == ("no-eligible-survivor", "nothing-to-replay")
+        return "nothing-to-replay" in self.codes
 
 
 @lru_cache(maxsize=4096)

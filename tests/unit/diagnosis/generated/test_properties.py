@@ -15,6 +15,7 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from requorum.decisions import UNDECIDED, Decisions
+from tests.unit.diagnosis.generated import fakes
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
 from tests.unit.diagnosis.generated.model import CONDITIONS, OPTIONS, ORIGINAL, SEPARATE, Host, World
@@ -40,6 +41,7 @@ EXAMPLES = (
     "empty:unlisted cloned:stopped PURGED NOSPACE",
     "current current cloned:stopped reverted:unlisted cloned:unlisted",
     "restored+writes crashing:off crashing",
+    "restored-default:stopped swapped swapped swapped",
 )
 
 Violations = Iterator[tuple[Outcome, str]]
@@ -77,7 +79,7 @@ def choose(world: World, survivor: Host) -> Outcome:
     lost = [name_of(host) for host in world.hosts if host.is_listed and not host.is_reached]
     lost += [f"m{h.number}" for h in world.hosts if h.number in known and (not h.is_listed or h.kind == "unrelated")]
     outcome = recover(world.state, Decisions(tuple(sorted(lost)), name_of(survivor), accept_loss=True))
-    strangers = {name_of(host) for host in world.reached if host.is_running and are_unrelated(host, survivor)}
+    strangers = {name_of(host) for host in world.reached if host.is_running and look_unrelated(host, survivor)}
     naming = Decisions(
         lost=tuple(strangers.intersection(outcome.asked.lost)),
         replace=tuple(strangers.intersection(outcome.asked.replace)),
@@ -115,6 +117,11 @@ def are_unrelated(one: Host, other: Host) -> bool:
     return one is not other and "unrelated" in (one.kind, other.kind)
 
 
+def look_unrelated(one: Host, other: Host) -> bool:
+    """Two clusters of one whose settings list only themselves have nothing in common either."""
+    return are_unrelated(one, other) or (one is not other and one.kind == other.kind == "bootstrapped-alone")
+
+
 def has_outside_cause(world: World) -> bool:
     """Return whether etcd runs where it can be neither inspected nor fenced, or no reached host has data to keep."""
     is_hidden = any(host.is_running and not host.is_reached for host in world.hosts)
@@ -124,7 +131,8 @@ def has_outside_cause(world: World) -> bool:
 def is_salvage_due(world: World, outcome: Outcome) -> bool:
     """Return whether the run salvages a host that etcd cannot be forced on. The rehearsals cover what follows."""
     return outcome.salvages and all(
-        host.disk.member.is_learner or host.kind == "removed" for host in named(world, outcome.given.survivor)
+        host.disk.member.is_learner or host.kind == "removed" or not host.can_start
+        for host in named(world, outcome.given.survivor) or filter(lambda one: one.has_usable_data, world.reached)
     )
 
 
@@ -333,3 +341,11 @@ def test_ordinary_states_need_no_flag(state, option, members, joiners, forces):
     """The properties about plans would hold trivially if the fake hosts were always refused."""
     outcome = recover(f"{state} {option}")
     assert (outcome.codes, len(outcome.members), len(outcome.joiners), outcome.forces) == ((), members, joiners, forces)
+
+
+def test_a_salvage_leaves_out_the_other_history(monkeypatch):
+    left_out, refuse = [], fakes._nothing_to_replay
+    monkeypatch.setattr(fakes, "_nothing_to_replay", lambda *arguments: (left_out.append(arguments[-1]), refuse()))
+    original, emptied = map(name_of, World(state := "crashing:stopped bootstrapped-alone+writes").hosts)
+    assert recover.__wrapped__(state).asked == Decisions(survivor=original, accept_loss=True)
+    assert set(left_out) == {(emptied,)}

@@ -164,10 +164,10 @@ def test_manually_forced_cluster_is_refused_while_an_earlier_survivor_is_unreach
 @pytest.mark.parametrize("first", [0, 1])
 def test_survivor_is_started_again_although_a_learner_has_the_same_wal(first: int) -> None:
     """The order of the inventory does not matter. A learner has no vote and cannot serve."""
-    listed = members(0, 7, learners=[7])
-    removed = (node(1), node(2))
+    listed = members(first, 7, learners=[7])
+    removed = (node(1 - first), node(2))
     survivor = replace(
-        stopped(first, data(0, listed, removed=removed), marker=recovery_marker(first)),
+        stopped(first, data(first, listed, removed=removed), marker=recovery_marker(first)),
         forced_by=recovery_marker(first),
     )
     learner = stopped(1 - first, data(7, listed, removed=removed), marker=recovery_marker(first))
