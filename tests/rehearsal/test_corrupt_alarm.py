@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import assert_never_forced, change_a_value, healthy_with_writes, stop
+from tests.rehearsal.hazards import assert_never_forced, change_a_value, edited, healthy_with_writes, stop
 from tests.rehearsal.restores import assert_refused, kill_after
 from tests.rehearsal.runbook_runs import run
 from tests.rehearsal.test_full_quota import QUOTA, assert_complete, assert_repaired, metric, out_of_space
@@ -24,7 +25,7 @@ def raise_corrupt(lab: Lab) -> None:
     wait.until(lambda: all("CORRUPT" in lab.etcdctl(h, "alarm list").stdout for h in lab.hosts), "all have it", 15)
 
 
-def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab) -> None:
+def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab, tmp_path: Path) -> None:
     writes = healthy_with_writes(lab3)
     change_a_value(lab3, "etcd-0")
     raise_corrupt(lab3)
@@ -36,7 +37,9 @@ def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab) -> None:
     stop(lab3, ["etcd-2"])
     flags = ("--survivor", "etcd-1.example.com", "--accept-loss")
     assert_refused(run(lab3), "The CORRUPT alarm is raised", " ".join(flags))
-    assert_repaired(run(lab3, *flags), "lost", "The CORRUPT alarm is disarmed", "3 of 3 members")
+    bumping = edited(lab3, tmp_path / "bump.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
+    done = run(lab3, *flags, inventory=bumping)
+    assert_repaired(done, "lost", "The CORRUPT alarm is disarmed", "3 of 3 members")
     assert_complete(lab3, writes)
 
 
