@@ -33,7 +33,9 @@ class HistoryRepair(Repair):
         kept = {(one.host, identity(self.run.reached[one.host])) for one in found.having(Standing.OWN)}
         details = dict(set(begun.details if begun else ()) - kept)
         details |= {one.host: one.member for one in found.having(Standing.APART)}
-        return self._with_work(found, self._work(details.keys(), details))
+        # The evidence has the table of histories, and a refusal must not call the undecided repair pending.
+        planned = self._with_work(found, self._work(details.keys(), details))
+        return replace(planned, proof=found.proof) if found.other_cluster and not begun else planned
 
     def describe(self) -> str:
         """Say what becomes of the other histories."""

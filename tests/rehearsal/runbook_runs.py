@@ -197,6 +197,8 @@ def assert_outcome(done: Done, *, exit: int, outcome: str, verdict: str, says: I
     heading = "SKIPPED" if exit == 5 else _HEADINGS.get(outcome, outcome.upper())
     if outcome == "recovered" and "This run will repair cluster" in done.flat:
         heading = "REPAIRED"
+    elif outcome == "recovered" and verdict == "restore":
+        heading = "RESTORED"
     # If the survey fails, the last block is the only one.
     assert f"\n\n{heading} " in f"\n{done.output}", f"expected the last block to start with {heading}:\n{done.output}"
     for phrase in says:

@@ -133,7 +133,7 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     chosen = next((one for one in allowed if named in one.names), None)
     kept = chosen or _recommend(inventory, originals, keeping)
     found = keeping(kept)
-    needs_choice = _needs_choice(kept, found)
+    needs_choice = _needs_choice(inventory, kept, found)
     unrelated = _unnamed_strangers(inventory, kept, found)
     has_continued = any(facts.forced_by_marker or facts.moved_aside for facts in reached)
     if means.discarded or (has_continued and all(facts.fenced for facts in earlier)):
@@ -213,19 +213,27 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
 
 def _recommend(inventory: Inventory, histories: Sequence[History], keeping: partial[Selection]) -> History:
     """Return a history that contains the others, the working quorum's if possible, or else the one with the most data."""
-    unwanted = {host.name for host in inventory.etcd.hosts if host.lost or host.replace}
-    wanted = [one for one in histories if not unwanted.issuperset(one.names)] or histories
-    in_order = sorted(wanted, key=lambda h: (h.is_copy, not h.is_serving, -revision_of(h.best), -len(h.hosts)))
-    sound = sorted((h for h in in_order if not is_damaged(h.best)), key=lambda h: h.voter is None) or in_order
+    is_unwanted = partial(_is_unwanted, inventory)
+    sound = sorted(
+        [one for one in histories if not is_damaged(one.best)] or histories,
+        key=lambda h: (is_unwanted(h), not h.voter, h.is_copy, not h.is_serving, -revision_of(h.best), -len(h.hosts)),
+    )
     complete = next((one for one in sound if not keeping(one).losing), None)
-    return complete or max(sound, key=lambda one: (revision_of(one.best), one.is_serving, -len(keeping(one).losing)))
+    wanted = [one for one in sound if not is_unwanted(one)] or sound
+    return complete or max(wanted, key=lambda one: (revision_of(one.best), one.is_serving, -len(keeping(one).losing)))
 
 
-def _needs_choice(kept: History, found: Selection) -> bool:
+def _is_unwanted(inventory: Inventory, history: History) -> bool:
+    """Return whether all of its hosts are declared lost or to be replaced, perhaps before their data was known."""
+    return all(host.lost or host.replace for host in map(inventory.host, history.names))
+
+
+def _needs_choice(inventory: Inventory, kept: History, found: Selection) -> bool:
     """Return whether the operator may want another history, because it may have clients or was chosen on purpose."""
     written = [one for one, _ in found.others if not one.is_blank]
     return bool(found.entangled) or any(
         one.is_serving
+        or _is_unwanted(inventory, kept)
         or any(facts.own_marker for facts in one.hosts)
         or (not kept.is_serving and (any(map(is_restored, one.hosts)) or has_alarm(kept.best, CORRUPT)))
         for one in written

@@ -43,7 +43,14 @@ def forced(n: int, at: int = 90) -> HostFacts:
 
 @pytest.fixture
 def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
-    def run(other: HostFacts, states: States, survivor: int | None = None, *, accept: bool = False) -> Diagnosis:
+    def run(
+        other: HostFacts,
+        states: States,
+        survivor: int | None = None,
+        *,
+        accept: bool = False,
+        lost: tuple[int, ...] = (),
+    ) -> Diagnosis:
         def fake_keys(_: object, facts: HostFacts, revision: int) -> KeyDigests | None:
             if facts.data and facts.data.error:
                 raise DataError(facts.data.error)
@@ -53,7 +60,7 @@ def decide(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decide:
 
         monkeypatch.setattr(HistoryComparison, "_read_keys", fake_keys)
         monkeypatch.setattr(HistoryComparison, "_other_data", lambda *_: "")
-        given, hosts = inventory(2, survivor=survivor, accept_loss=accept), survey(forced(0), other)
+        given, hosts = inventory(2, survivor=survivor, accept_loss=accept, lost=lost), survey(forced(0), other)
         repair = HistoryRepair(Run("recovery", given, tmp_path, "r1", "ada@desk", 1, (), hosts))
         return repair.diagnose(diagnose(given, hosts, means=means_of(repair.run)))
 
@@ -121,9 +128,15 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
     assert f"only on {name(1)} is lost" in accepted.loss
 
 
-def test_history_that_contains_the_others_is_recommended(decide: Decide) -> None:
-    found = decide(stopped(1), SURVIVOR | {51: OLD})
+@pytest.mark.parametrize("lost", [(), (1,)])
+def test_history_that_contains_the_others_is_recommended(decide: Decide, lost: tuple[int, ...]) -> None:
+    found = decide(stopped(1), SURVIVOR | {51: OLD}, lost=lost)
     assert found.problems[0].decisions == Decisions(survivor=name(1))
+    assert not any("pending" in line for line in found.proof)
+
+
+def test_host_declared_lost_is_kept_only_if_it_is_named(decide: Decide) -> None:
+    assert decide(stopped(1), {40: OLD}, lost=(0,)).problems[0].decisions == Decisions(survivor=name(0))
 
 
 def interrupted(*, cluster: int = 7, fenced: bool = True, is_forced: bool = False) -> Survey:
