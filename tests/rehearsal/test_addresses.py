@@ -161,3 +161,43 @@ def test_one_moved_member_keeps_its_data(lab3: Lab, tmp_path: Path, edit: bool) 
     assert moved.etcdctl("etcd-0", ids).stdout == before
     assert_cluster_complete(moved, writes)
     assert_on_new_addresses(moved, lab3)
+
+
+def edit_peer_urls(lab: Lab, names: Sequence[str], substitution: str) -> None:
+    for name in names:
+        lab.run(name, f"sed -Ei '/^ETCD_(LISTEN|INITIAL_ADVERTISE)_PEER_URLS/{substitution}' {CONF}")
+
+
+def member_ids(lab: Lab) -> str:
+    return lab.etcdctl("etcd-0", "member list | cut -d, -f1").stdout
+
+
+def test_other_ports_are_adopted_without_a_forced_start(lab3: Lab) -> None:
+    before = member_ids(lab3)
+    written(lab3)
+    edit_peer_urls(lab3, ["etcd-2"], "s/:2380/:2390/")
+    assert run(lab3, "--plan").summary["verdict"] == "healthy"  # etcd has not read these settings yet
+    stop(lab3, ALL)
+    edit_peer_urls(lab3, ["etcd-0", "etcd-1"], r"s/(https.*):2380/&,\1:2390/")
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="restartable", says=["Its peer URL has changed"])
+    assert lab3.etcdctl("etcd-0", "member list").stdout.count(":2390") == 3
+    stop(lab3, ["etcd-1"])
+    edit_peer_urls(lab3, ["etcd-1"], "s/:23/:24/g")
+    start(lab3, ["etcd-1"])
+    lab3.wait_healthy()
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["Its peer URL has changed"])
+    assert ":2490" in lab3.etcdctl("etcd-0", "member list").stdout
+    assert member_ids(lab3) == before
+
+
+def test_peers_give_up_tls(lab3: Lab) -> None:
+    written(lab3)
+    edit_peer_urls(lab3, ALL, "s/https:/http:/")
+    assert run(lab3, "--plan").summary["verdict"] == "healthy"
+    stop(lab3, ALL)
+    for name in ALL:
+        lab3.run(name, f"sed -i /^ETCD_PEER_/d {CONF}")
+    start(lab3, ALL)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["Its peer URL has changed"])
+    assert lab3.etcdctl("etcd-0", "member list").stdout.count("http://") == 3
+    lab3.wait_healthy()
