@@ -110,6 +110,8 @@ class HostFacts:
     """The healthy members that have the same data as this one; None if they were not compared."""
     may_start: bool = False
     """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
+    is_disturbed: bool = False
+    """A copy of a member is running, and takes that member's connections until it is fenced. It is set like `may_start`."""
     activity: Activity | None = None
     """What its process is doing; None unless it runs without serving and was observed."""
     links: tuple[Link, ...] = ()

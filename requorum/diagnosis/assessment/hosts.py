@@ -105,6 +105,9 @@ def as_fenced(survey: Survey, selection: Selection) -> Survey:
             continue
         elif kept and facts.cluster_id not in (None, kept.best.cluster_id):
             found[facts.name] = replace(facts, api=NO_RESPONSE, data=NO_DATA)
+    running = {identity(facts) for facts in selection.discarded if facts.processes}
+    if kept and running & set(map(identity, kept.hosts)):
+        found |= {f.name: replace(f, is_disturbed=True) for f in reached_hosts(found) if not f.api.is_healthy}
     return found
 
 

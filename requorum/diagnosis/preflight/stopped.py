@@ -39,7 +39,7 @@ def is_stopped(facts: HostFacts) -> bool:
 
 def is_to_start(facts: HostFacts) -> bool:
     """Return whether the run starts this member, provided that it keeps its data. A running etcd is only waited for."""
-    return facts.may_start and (is_stopped(facts) or bool(facts.certificates.renewed))
+    return facts.may_start and (is_stopped(facts) or facts.is_disturbed or bool(facts.certificates.renewed))
 
 
 def check_startable(facts: HostFacts) -> list[Problem]:

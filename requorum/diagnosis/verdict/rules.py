@@ -256,7 +256,7 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
     """
     needed, healthy = quorum.listed.quorum, len(quorum.hosts.healthy)
     removals = [one.member for one in quorum.to_remove]
-    if healthy + _count_renewed_voters(quorum) >= needed or all(member.is_learner for member in removals):
+    if healthy + _count_awaited_voters(quorum) >= needed or all(member.is_learner for member in removals):
         return []
     return [
         Problem(
@@ -436,8 +436,8 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     ]
 
 
-def _count_renewed_voters(quorum: Quorum) -> int:
-    """Count the running voters that stay, and cannot be queried until their certificates are replaced.
+def _count_awaited_voters(quorum: Quorum) -> int:
+    """Count the running voters that stay, and respond only once their certificates are replaced or a copy is fenced.
 
     The run verifies them with the members that it starts, which is before the removals but after the fence. So they do
     not count if a member that is fenced may be voting in their place.
@@ -445,7 +445,7 @@ def _count_renewed_voters(quorum: Quorum) -> int:
     if any(one.facts and not one.member.is_learner and _may_be_voting(one.facts) for one in quorum.to_remove):
         return 0
     kept = [one.facts for one in quorum.having(MemberState.INTACT) if one.facts]
-    return sum(bool(facts.certificates.renewed) and is_to_start(facts) and not is_stopped(facts) for facts in kept)
+    return sum(is_to_start(facts) and not is_stopped(facts) for facts in kept)
 
 
 def _may_be_voting(facts: HostFacts) -> bool:

@@ -26,7 +26,19 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.registry import means_of
-from tests.unit.builders import data, healthy, inventory, members, name, names, node, recovery_marker, stopped, survey
+from tests.unit.builders import (
+    data,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    node,
+    recovery_marker,
+    stopped,
+    survey,
+)
 from tests.unit.diagnosis.choices import decided, keeping
 
 States = dict[int, dict[bytes, bytes]]
@@ -137,6 +149,14 @@ def test_history_that_contains_the_others_is_recommended(decide: Decide, lost: t
 
 def test_host_declared_lost_is_kept_only_if_it_is_named(decide: Decide) -> None:
     assert decide(stopped(1), {40: OLD}, lost=(0,)).problems[0].decisions == Decisions(survivor=name(0))
+
+
+@pytest.mark.parametrize("owner", [healthy(0), leaderless(0)])
+def test_members_next_to_a_running_copy_are_awaited_after_its_fence(owner: HostFacts) -> None:
+    found = decided(survey(owner, leaderless(1), leaderless(2, data(0))), keeping(0))
+    assert (found.acts, found.other_cluster, found.joiners) == (True, names(2), names(2)), found.proof
+    assert name(1) in found.to_start
+    assert not decided(survey(owner, leaderless(1), stopped(2, data(0))), keeping(0)).to_start
 
 
 def interrupted(*, cluster: int = 7, fenced: bool = True, is_forced: bool = False) -> Survey:
