@@ -9,9 +9,10 @@ import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import assert_never_forced, change_a_value, edited, healthy_with_writes, stop
+from tests.rehearsal.hazards import LOST, assert_never_forced, change_a_value, edited, empty, healthy_with_writes, stop
 from tests.rehearsal.restores import assert_refused, kill_after
 from tests.rehearsal.runbook_runs import run
+from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_full_quota import QUOTA, assert_complete, assert_repaired, metric, out_of_space
 
 pytestmark = pytest.mark.full
@@ -63,3 +64,13 @@ def test_a_stopped_single_member_is_started(labs: Labs) -> None:
     assert_repaired(done, "restartable", "The CORRUPT alarm is disarmed", "drop all old revisions")
     assert_never_forced(done)
     assert_complete(lab, writes)
+
+
+def test_a_forced_start_under_both_alarms_is_resumed(lab3: Lab) -> None:
+    writes = out_of_space(lab3, is_live=False)
+    raise_corrupt(lab3)
+    empty(lab3, LOST)
+    killed = sabotaged(lab3, {"change": "DisarmCorrupt", "how": "before"}, "--survivor", "etcd-0.example.com")
+    assert killed.returncode == -9, killed.stdout
+    assert_repaired(run(lab3), "unfinished", "The CORRUPT alarm is disarmed", "drop all old revisions", "3 of 3")
+    assert_complete(lab3, writes)
