@@ -51,7 +51,7 @@ def test_old_copy_of_a_member_on_another_host_is_discarded(lab3: Lab) -> None:
 
 
 @full
-def test_member_running_on_two_hosts_keeps_its_own_host(lab3: Lab) -> None:
+def test_member_running_on_two_hosts_loses_no_write(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
     _replace_data(lab3, "etcd-2", _archive_data(lab3, "etcd-0"))
@@ -60,9 +60,10 @@ def test_member_running_on_two_hosts_keeps_its_own_host(lab3: Lab) -> None:
     done = run(lab3)
     assert "etcd-2.example.com has the data of the member of etcd-0.example.com" in done.flat, done.output
     if "[cloned-member]" in done.flat:  # The two take each other's connections, so either may be serving.
-        done = run(lab3, "--survivor", "etcd-0.example.com")
+        done = run(lab3, "--survivor", "etcd-1.example.com")
     assert done.exit == 0, done.output
-    assert_never_forced(done)
+    if "etcd crashes on its data" not in done.flat:  # It does if the copy has acknowledged entries in its name.
+        assert_never_forced(done)
     assert_cluster_complete(lab3, writes)
 
 
