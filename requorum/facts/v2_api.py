@@ -59,6 +59,7 @@ if grep -q '^\s*cluster-health\s' <<< "$words"; then
   # A read works without a leader; the member list does not.
   if said=$(ctl2 --timeout 1s --total-timeout 2s ls / 2>&1); then
     echo served=yes
+    [ -z "$said" ] || echo keys=yes
     [ -z "$with_health" ] || (ctl2_within 2 --timeout 1s cluster-health 2>&1 | sed 's/^/health=/') &
     said=$(ctl2 --timeout 1s --total-timeout 2s member list 2>/dev/null) && sed 's/^/member=/' <<< "$said"
   else
@@ -107,6 +108,7 @@ class V2:
     """The output of `cluster-health`."""
     error: str = ""
     """etcdctl's error if the member did not respond."""
+    has_keys: bool = False
 
     @property
     def denied(self) -> bool:
@@ -176,7 +178,7 @@ def parse(output: str) -> V2:
     found: dict[str, list[str]] = {}
     for line in output.splitlines():
         key, equals, value = line.partition("=")
-        if not equals or key not in ("there", "knows", "asked", "served", "error", "member", "health"):
+        if not equals or key not in ("there", "knows", "asked", "served", "keys", "error", "member", "health"):
             raise ValueError(f"expected a line of the v2 API's status, found {line[:200]!r}")
         found.setdefault(key, []).append(value.strip())
     return V2(
@@ -185,6 +187,7 @@ def parse(output: str) -> V2:
         supports_backup="backup" in found.get("knows", []),
         asked="asked" in found,
         served="served" in found,
+        has_keys="keys" in found,
         members=tuple(_member(line) for line in found.get("member", []) if line),
         health=tuple(line for line in found.get("health", []) if line),
         error=" ".join(found.get("error", [])),

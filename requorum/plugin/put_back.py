@@ -40,7 +40,7 @@ def find_sources(run: Run) -> dict[str, Process | str]:
     reached, inventory = list(run.reached.values()), run.inventory
     if run.mode != "recovery" or run.approved_plan or is_restoring(run):
         return {}
-    sources: dict[str, Process | str] = {**processes_to_save(reached)}
+    sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.decisions.accept_loss)}
     if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):
         sources.setdefault(inventory.decisions.survivor, path)
     is_blocked = sources and (runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory))
@@ -80,9 +80,10 @@ def _describe(run: Run) -> str:
             what = (
                 f"etcd (process {source.pid}) is running on files that were deleted or moved, and may exit at any moment. "
                 f"It will be frozen, its open files will be copied to {directory}, and it will then be killed. "
-                "If the quorum needs this member, writes stop until the recovery has restored it."
+                "If the quorum needs this member, writes stop until the recovery has restored it. "
+                "If no member can start from its files, the cluster has to be salvaged."
             )
-            if run.reached[name].v2.served and any(file.is_deleted for file in source.only_open):
+            if run.reached[name].v2.has_keys and any(file.is_deleted for file in source.only_open):
                 what += " These files may lack older v2 keys. Such keys are lost unless another member has them."
         else:
             what = (

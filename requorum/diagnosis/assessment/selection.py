@@ -1,7 +1,7 @@
 """Decide which history is kept, and compare every other one with it.
 
 Invariant: a history is discarded only if the kept one is known to contain all of its writes, or if the operator has named
-the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a newer bootstrap.
+the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a copy or a bootstrap.
 """
 
 from __future__ import annotations
@@ -129,7 +129,7 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
         return Selection(settled=tuple(earlier))
     keeping = partial(compare_histories, histories=histories, compare=means.compare)
     originals = [one for one in histories if not any(map(one.is_younger, histories))] or histories
-    allowed = [one for one in histories if one in originals or (typed and not one.is_blank)]
+    allowed = [one for one in histories if (one in originals and not one.is_copy) or (typed and not one.is_blank)]
     chosen = next((one for one in allowed if named in one.names), None)
     kept = chosen or _recommend(inventory, originals, keeping)
     found = keeping(kept)
@@ -182,7 +182,7 @@ def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Prob
     summary = lines(
         "The data on the hosts cannot form one cluster. Only one history can be kept.",
         losing and f"The data on {losing} has, or may have, writes that {flags.survivor} lacks.",
-        strangers and f"The cluster on {strangers} has no ID, address or key in common with it.",
+        strangers and f"The cluster on {strangers} has no ID or address in common with it.",
     )
     remedy = lines(
         "Do not start or restart etcd on any host. One history could overwrite another.",
@@ -206,6 +206,7 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
         facts.name
         for facts in find_contenders(reached)
         if f"{own_id(facts) or 0:x}" not in replaced
+        if not facts.machine.data_hidden  # It belongs to no history until it is mounted.
         if not (facts.data and facts.data.error and inventory.host(facts.name).lost)
     }
     return [f for f in reached if f.name in names or (f.name == inventory.decisions.survivor and has_history(f))]
@@ -234,7 +235,10 @@ def _needs_choice(inventory: Inventory, kept: History, found: Selection) -> bool
     return bool(found.entangled) or any(
         one.is_serving
         or _is_unwanted(inventory, kept)
-        or any(facts.own_marker for facts in one.hosts)
+        or any(
+            f.own_marker or f.urls_of_members.intersection(f.listening_peer_urls) - kept.best.urls_of_members
+            for f in one.hosts
+        )
         or (not kept.is_serving and (any(map(is_restored, one.hosts)) or has_alarm(kept.best, CORRUPT)))
         for one in written
     )
@@ -252,8 +256,9 @@ def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) ->
     return tuple(
         name
         for one, lacks in found.others
-        if lacks.is_loss and not lacks.has_common_key and one.best.cluster_id != kept.best.cluster_id
-        if urls(one).isdisjoint(related) and (one.best.processes or not inventory.decisions.accept_loss)
+        if lacks.is_loss and one.best.cluster_id != kept.best.cluster_id
+        if urls(one).isdisjoint(related)
+        and (one.best.processes or not (lacks.has_common_key or inventory.decisions.accept_loss))
         for name in one.names
         if not inventory.host(name).replace
     )

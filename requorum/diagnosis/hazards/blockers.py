@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.endpoints import host_addresses
@@ -17,6 +18,7 @@ from requorum.diagnosis.verdict.unreachable import (
     is_listening,
     login_advice,
     reached_hosts,
+    unreachable_member_problem,
 )
 from requorum.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
 from requorum.etcd.config.model import split_urls
@@ -195,16 +197,14 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
     present = {f.data.node_id for f in reached_hosts(survey) if f.data}
     absent = {m.id: m for f in fenced if f.data for m in f.data.members if m.id not in present}
     problems += [
-        Problem(
-            "member-not-in-inventory",
-            "",
-            f"The recovered cluster may be on the host of {member.name} ({', '.join(member.peer_urls)}), "
+        replace(
+            unreachable_member_problem(member, "", survey),
+            summary=f"The recovered cluster may be on the host of {member.name} ({', '.join(member.peer_urls)}), "
             "which is not in the inventory.",
-            f"Put the host of {member.name} back under etcd.hosts in the inventory. "
-            "If it will not come back, also name it with `--lost`.",
         )
         for member in absent.values()
         if not any(host_of(url) in known for url in member.peer_urls)
+        if not is_declared_lost("", inventory, survey, member)
     ]
     if not problems:
         return []

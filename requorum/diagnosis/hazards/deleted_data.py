@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum import invocation
+from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.other_process import member_processes
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
-from requorum.diagnosis.wording import RERUN, command, lines
+from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process
 from requorum.problems import Problem
@@ -37,11 +38,27 @@ def has_wal_elsewhere(facts: HostFacts, process: Process) -> bool:
     return is_shown and process.setting("wal-dir") != facts.conf.get("wal-dir")
 
 
-def processes_to_save(reached: Sequence[HostFacts]) -> dict[str, Process]:
+def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:
+    """Return the members whose v2 keys may exist only in memory, because etcd does not keep its Raft snapshots open."""
+    sound = {f.cluster_id for f in reached if f.api.is_healthy and not process_with_detached_files(f)}
+    accept = Decisions(accept_loss=True)
+    summary = "Its files were deleted while etcd was running. Older v2 keys may exist only in that process's memory."
+    remedy = f"Do not stop or restart etcd. Save the v2 keys that you need with etcdctl, then {rerun_with(accept)}."
+    return [
+        Problem("data-dir-deleted", facts.name, summary, remedy, accept)
+        for facts in reached
+        if (facts.v2.has_keys or facts.v2.denied) and not (facts.api.is_healthy and facts.cluster_id in sound)
+        if (process := process_with_detached_files(facts)) and any(file.is_deleted for file in process.only_open)
+    ]
+
+
+def processes_to_save(reached: Sequence[HostFacts], *, accepts_loss: bool = False) -> dict[str, Process]:
     """Return, by host, the processes whose open files a recovery puts back. That ends each of them.
 
     A follower that the quorum needs is left until the cluster is whole again. It sends its data to nobody.
     """
+    if not accepts_loss and find_v2_loss(reached):
+        return {}
     affected = {f.name: process for f in reached if (process := process_with_detached_files(f))}
     healthy = [f for f in reached if f.api.is_healthy]
     sound = {f.member_id for f in healthy if f.name not in affected}

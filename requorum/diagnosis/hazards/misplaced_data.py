@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from requorum import invocation
 from requorum.decisions import Decisions
@@ -47,6 +48,18 @@ def chosen_copy(inventory: Inventory, survey: Survey) -> str:
     if any(facts.api.is_healthy for facts in reached):
         return ""
     return next((path for name, path, _ in _own_copies(reached) if name == inventory.decisions.survivor), "")
+
+
+def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:
+    """Return the survey as it will be once the chosen copy is in place; None if no copy is chosen."""
+    path, facts = chosen_copy(inventory, survey), survey.get(inventory.decisions.survivor)
+    if not path or not isinstance(facts, HostFacts):
+        return None
+    data = next(copy.data for copy in facts.nearby_data if copy.folder == path)
+    return {
+        **survey,
+        facts.name: replace(facts, data=data, nearby_data=(), machine=replace(facts.machine, data_has_wal=True)),
+    }
 
 
 def undecided_hosts(inventory: Inventory, survey: Survey) -> list[Problem]:
@@ -104,7 +117,7 @@ def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revis
 
 
 def _is_loss_accepted(inventory: Inventory) -> bool:
-    return bool(inventory.etcd.survivor) and inventory.etcd.accept_loss
+    return bool(inventory.decisions.survivor) and inventory.decisions.accept_loss
 
 
 def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:

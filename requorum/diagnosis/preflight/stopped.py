@@ -66,7 +66,8 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
             summary = (
                 f"etcd is stuck in I/O on {' or '.join(seen.disks) or 'its data disk'}. A restart cannot end that."
             )
-            problems.append(Problem("disk-not-responding", name, summary, "Make that disk respond, then rerun."))
+            remedy = "Make that disk respond, then rerun. If it is dead, power the host off and name it with `--lost`."
+            problems.append(Problem("disk-not-responding", name, summary, remedy))
     answers = {f.name: f.api.is_healthy or bool(f.activity and f.activity.state is State.WAITING) for f in hosts}
     links = [link for facts in hosts for link in facts.links if link.target in answers]
     working = {(x.source, x.target) for x in links if not x.is_blocked(expects_answer=answers[x.target])}

@@ -27,7 +27,7 @@ from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_abou
 from requorum.diagnosis.assessment.selection import Selection, select_history
 from requorum.diagnosis.bump import find_interrupted_swap
 from requorum.diagnosis.endpoints import pending_client_work
-from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, with_chosen_copy
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
@@ -225,12 +225,16 @@ def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
         found = replace(found, assessments=tuple(assess_discarded(replace(empty, kept=History((swapping,))))))
         return found.refused(first_objection((rules.runtime_conflict, rules.unsupported_host), hosts))
     if problems := first_objection(rules.BEFORE_ASSESSMENT, hosts):
+        if later := with_chosen_copy(hosts.inventory, hosts.survey):  # One command has to make its decisions too.
+            found = diagnose(hosts.inventory, later, means=replace(hosts.means, compare=None))
+            problems += [problem for problem in found.problems if problem.decisions]
         return _unproven((), problems)
     selection = select_history(hosts.inventory, hosts.reached, hosts.means)
     discarded = assess_discarded(selection)
     if selection.problems:
         return replace(_unproven(selection.describe(), selection.problems), assessments=tuple(discarded))
     found = _diagnose_kept(classify(hosts.inventory, as_fenced(hosts.survey, selection), hosts.means, discarded))
+    found = found.refused(rules.check_stoppable(hosts, found.members if found.down else (), found.others))
     return _add_other_histories(found, hosts, selection) if discarded else found
 
 

@@ -66,7 +66,7 @@ def plan_restart(outage: Outage) -> Restart | None:
     members = keeping & without_moved(outage).intact
     in_order = in_start_order(facts for facts in hosts.current if facts.name in members)
     stopped = [facts for facts in in_order if is_to_start(facts)]
-    if not stopped or len(members) < outage.quorum or inventory.etcd.survivor not in (None, "", *members):
+    if not stopped or len(members) < outage.quorum or not _has_named_data(hosts, members):
         return None
     unknown = outage.having(MemberState.UNKNOWN)
     staying = {*kept, *(voter.member.id for voter in unknown)}
@@ -90,7 +90,7 @@ def check_forceable(outage: Outage) -> list[Problem]:
 
     That takes `--survivor`, and is never a way around a cause outside etcd.
     """
-    hosts, named, startable = outage.hosts, outage.hosts.inventory.etcd.survivor, _find_startable(outage).values()
+    hosts, named, startable = outage.hosts, outage.hosts.inventory.decisions.survivor, _find_startable(outage).values()
     intact = [facts for facts in hosts.current if facts.name in outage.intact]
     causes = check_running(intact, hosts.current)
     if _is_force_confirmed(outage):
@@ -175,6 +175,13 @@ def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:
     return all(one.host and not shows_signs_of_life(one.host, one.member, survey) for one in unknown)
 
 
+def _has_named_data(hosts: Hosts, members: set[str]) -> bool:
+    """Return whether these members include the named survivor, or have all the data of one that `--survivor` names."""
+    extents, typed = {one.name: one.extent for one in hosts.candidates}, hosts.inventory.decisions.survivor
+    is_continued = typed in extents and any(extents[name] >= extents[typed] for name in members)
+    return is_continued or hosts.inventory.etcd.survivor in (None, "", *members)
+
+
 def _find_startable(outage: Outage) -> dict[int, HostFacts]:
     """Return the hosts on which their own voter runs or is worth starting, by member ID."""
     hosts, listed = outage.hosts, MemberList(0, tuple(outage.newest.members))
@@ -193,6 +200,11 @@ def _is_force_confirmed(outage: Outage) -> bool:
     named = outage.hosts.inventory.etcd.survivor
     markers = [(voter.member.id, voter.facts.marker) for voter in outage.having(MemberState.INTACT) if voter.facts]
     return bool(named) and all(
-        m and m.forces and m.survivor == named and own in m.member_ids and m.found and m.found.written
+        m
+        and m.forces
+        and (m.survivor == named or named not in outage.intact)
+        and own in m.member_ids
+        and m.found
+        and m.found.written
         for own, m in markers
     )

@@ -25,7 +25,7 @@ from requorum.diagnosis.preflight.start_failures import (
     describe_unusable_data,
     hosts_with_alarm,
 )
-from requorum.diagnosis.preflight.stopped import is_stopped, is_to_start
+from requorum.diagnosis.preflight.stopped import check_running, is_stopped, is_to_start
 from requorum.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
@@ -97,9 +97,20 @@ def unsupported_host(hosts: Hosts) -> list[Problem]:
 
 def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
     """Refuse if data exists only in files that a running etcd has open, or has yet to be put back."""
-    return deleted_data.find_deleted_data(hosts.survey) or misplaced_data.find_pending_copy(
-        hosts.inventory, hosts.survey
+    v2_loss = [] if hosts.inventory.decisions.accept_loss else deleted_data.find_v2_loss(hosts.reached)
+    return (
+        v2_loss
+        or deleted_data.find_deleted_data(hosts.survey)
+        or misplaced_data.find_pending_copy(hosts.inventory, hosts.survey)
     )
+
+
+def check_stoppable(hosts: Hosts, down: Sequence[str], fenced: Sequence[str]) -> list[Problem]:
+    """Refuse a plan that fences a process before its deleted files are saved, or that involves one which is stuck in I/O."""
+    unsaved = deleted_data.processes_to_save(hosts.reached, accepts_loss=True).keys() & set(fenced)
+    problems = [one for f in hosts.reached if f.name in unsaved for one in deleted_data.check_data_directory(f)]
+    involved = [facts for facts in hosts.reached if facts.name in (*down, *fenced)]
+    return problems + [one for one in check_running(involved, ()) if one.code == "disk-not-responding"]
 
 
 def client_url_shared(hosts: Hosts) -> list[Problem]:

@@ -37,11 +37,16 @@ def read_histories(
     healthy = [facts for facts in found.values() if facts.api.is_healthy]
     if healthy and _is_in_doubt(list(found.values())):
         with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
-            has_founder = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in found.values())
+            has_new_cluster = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in found.values())
+            # A member with data has run, so a quorum that has never heard from it is another cluster.
+            unheard = {member.id for facts in healthy for member in facts.members if not member.client_urls}
+            has_new_cluster |= any(
+                f.data and f.data.node_id in unheard and not f.data.unwritten for f in found.values()
+            )
             is_split = len(group_by_history(find_contenders(list(found.values())))) > 1
             if (
                 is_split
-                or has_founder
+                or has_new_cluster
                 or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy))
             ):
                 live = pool.map(

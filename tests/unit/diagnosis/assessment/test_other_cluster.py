@@ -151,7 +151,7 @@ def test_the_other_rules_still_apply() -> None:
     assert ("host-not-declared-lost", name(1)) in codes(found)
     hiding = others()[0]
     hiding = replace(hiding, machine=replace(hiding.machine, nearby_data=("/var/lib/etcd/member.bak",)))
-    assert "There is etcd data in" in diagnose(ACCEPTING, survey(stopped(0, old(0)), hiding, others()[1])).loss
+    assert ("misplaced-data", name(1)) in codes(diagnose(ACCEPTING, survey(stopped(0, old(0)), hiding, others()[1])))
 
 
 def test_survivor_is_never_started_next_to_a_member_whose_data_could_not_be_read() -> None:

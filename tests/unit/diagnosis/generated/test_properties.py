@@ -42,6 +42,8 @@ EXAMPLES = (
     "current current cloned:stopped reverted:unlisted cloned:unlisted",
     "restored+writes crashing:off crashing",
     "restored-default:stopped swapped swapped swapped",
+    "restored+writes restored+writes current:stopped PURGED BUSY",
+    "bootstrapped+writes bootstrapped+writes current:stopped PURGED BUSY",
 )
 
 Violations = Iterator[tuple[Outcome, str]]

@@ -250,7 +250,7 @@ def test_survivor_that_is_not_in_the_inventory_may_have_removed_the_fenced_membe
     """Member 3 had a host of its own, and it is not known which host the recovery forced."""
     found = refused(*(fenced(n, data=data(n, members(*FIVE[:4]))) for n in (0, 1, 2)))
     assert f"m3 ({peer(3)}), which is not in the inventory" in proof(found)
-    assert "Put the host of m3 back under etcd.hosts" in advice(found)
+    assert "rerun with `--lost m3`" in advice(found)
 
 
 def test_old_quorum_is_not_trusted_while_the_survivor_is_unreachable() -> None:

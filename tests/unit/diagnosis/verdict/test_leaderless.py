@@ -16,6 +16,7 @@ from requorum.facts import open_files
 from requorum.facts.activity import Activity, State
 from requorum.facts.host import HostFacts
 from requorum.facts.peers import Link, Outcome
+from requorum.inventory.decisions import with_decisions
 from requorum.procedures.start import StartRepair
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
@@ -35,8 +36,7 @@ def after_start(host: HostFacts) -> HostFacts:
 
 
 def with_survivor(*hosts: HostFacts, accept_loss: bool = False) -> Diagnosis:
-    given = inventory()
-    given = replace(given, etcd=replace(given.etcd, survivor=name(0), accept_loss=accept_loss))
+    given = with_decisions(inventory(), Decisions(survivor=name(0), accept_loss=accept_loss))
     return diagnose(given, with_starts(survey(*hosts)))
 
 
