@@ -199,6 +199,7 @@ def test_peer_urls(host: Host, cluster: Cluster) -> None:
     moved = [one for one in cluster.reached if one.move and one.name not in cluster.diagnosis.others]
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
         facts = host.etcd.read_facts("api")
+        executor.apply(operations.membership.release_peer_urls(facts, moved))
         executor.apply(operations.membership.update_peer_urls(facts))
         executor.apply(operations.membership.update_moved_members(facts, moved))
     with postcondition("the member list has the advertised peer URLs"):

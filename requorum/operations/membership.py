@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from requorum.changes import Change
 from requorum.changes.membership import (
@@ -106,6 +106,19 @@ def update_peer_urls(facts: HostFacts) -> list[Change]:
         UpdatePeerUrls(facts.name, facts.conf.name, facts.conf.peer_urls, m.id)
         for m in own
         if set(m.peer_urls) != set(facts.conf.peer_urls)
+    ]
+
+
+def release_peer_urls(through: HostFacts, moved: Collection[HostFacts]) -> list[Change]:
+    """Give a placeholder to each moved member that is listed with another one's new URL, since etcd lists a URL only once.
+
+    That URL does not lead to the member, so no connection is lost. Raises MissingFactError as above.
+    """
+    wanted = {own_id(facts): set(facts.conf.peer_urls) for facts in moved}
+    return [
+        UpdatePeerUrls(through.name, m.name, (f"http://127.0.0.1:{port}",), m.id)
+        for port, m in enumerate(through.members, 1)
+        if m.id in wanted and any(urls & set(m.peer_urls) for other, urls in wanted.items() if other != m.id)
     ]
 
 

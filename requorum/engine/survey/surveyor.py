@@ -220,9 +220,26 @@ class Surveyor:
             return found
         facts = without_foreign_response(found)
         self._readers.begin(name, "data")
+        if self._skips_writes(facts):
+            facts = replace(facts, api=replace(facts.api, linear=False, error="it serves reads, but applies no write"))
         if _is_unhealthy_member(facts):
             return self._with_data(facts)
         return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
+
+    def _skips_writes(self, facts: HostFacts) -> bool:
+        """Return whether a healthy member's database is ahead of its Raft log, as it is after a start without the WAL.
+
+        etcd then takes every new entry for one that it has applied. Only a revision above the index raises that doubt.
+        """
+        status = facts.api.status
+        if not facts.api.is_healthy or status is None or status.revision <= status.raft_index:
+            return False
+        try:
+            applied = read_database(self.remotes[facts.name], facts.conf.snap_dir, read_db()).consistent_index or 0
+        except (DataError, RemoteError):  # It is probably being written to.
+            return False
+        later = self._with_fresh_status(facts).api.status if applied > status.raft_index else None
+        return later is not None and later is not status and applied > later.raft_index
 
     def _activity(self, facts: HostFacts) -> Activity | None:
         return observe(self.remotes[facts.name], facts)

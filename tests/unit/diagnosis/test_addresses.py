@@ -272,6 +272,14 @@ def test_with_quorum_the_member_list_is_updated() -> None:
     assert change.describe() == f"etcdctl member update a2 --peer-urls=http://{new(2)}:2380"
 
 
+def test_members_with_each_others_urls_get_placeholders_first() -> None:
+    one, other = healthy(1), healthy(2)
+    swapped = [replace(one, conf=other.conf), replace(other, conf=one.conf)]
+    changes = operations.membership.release_peer_urls(healthy(0), swapped)
+    assert [change.describe().split()[3] for change in changes] == ["a1", "a2"]
+    assert not operations.membership.release_peer_urls(healthy(0), [one, other])
+
+
 def test_member_that_the_quorum_may_need_keeps_its_data() -> None:
     found = verdict(stayed(0, healthy(0)), *(moved(n, leaderless(n)) for n in (1, 2)))
     assert (found.acts, found.joiners, found.others) == (True, names(1, 2), ())

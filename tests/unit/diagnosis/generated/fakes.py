@@ -89,6 +89,7 @@ def fake_hosts(world: World) -> Iterator[None]:
         (members._Members, "revision", lambda _, name: len(fake.served(name)) + 1),
         (members._Members, "_hashes", lambda _, names, at: {name: fake.hash(name, at) for name in names}),
         (members._Members, "_differing_pages", lambda _, two, at: ({n: fake.records(n, at[n]) for n in two}, True)),
+        (surveyor, "read_database", lambda remote, snap, reader: fake.data(remote.name).db),
         (usage, "read_database", lambda remote, snap, reader: fake.data(remote.name).db),
         (patroni, "_read_clusters", lambda remote, facts: ()),
         (search, "search_backups", lambda *_: []),

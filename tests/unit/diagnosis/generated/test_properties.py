@@ -351,3 +351,15 @@ def test_a_salvage_leaves_out_the_other_history(monkeypatch):
     original, emptied = map(name_of, World(state := "crashing:stopped bootstrapped-alone+writes").hosts)
     assert recover.__wrapped__(state).asked == Decisions(survivor=original, accept_loss=True)
     assert set(left_out) == {(emptied,)}
+
+
+def test_a_member_that_serves_from_a_database_ahead_of_its_log_is_not_healthy(monkeypatch):
+    assert recover.__wrapped__("restored-alone").verdict == "healthy"
+    read = fakes.FakeHosts.data
+
+    def ahead(hosts, name):
+        data = read(hosts, name)
+        return replace(data, db=replace(data.db, consistent_index=500), error="its database is ahead of its WAL")
+
+    monkeypatch.setattr(fakes.FakeHosts, "data", ahead)
+    assert recover.__wrapped__("restored-alone").salvages
