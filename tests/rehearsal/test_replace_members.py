@@ -105,7 +105,7 @@ def test_without_a_majority_the_operator_names_the_survivor(lab3: Lab) -> None:
     change_a_value(lab3, "etcd-2")
     lab3.run("etcd-0", f"systemctl stop etcd && sed -i 's/value 5 /value 6 /g' {DB} && systemctl start etcd")
     lab3.wait_healthy()
-    refused(lab3, "unproven", ["3 different versions", "--survivor HOST"], of_all=True)
+    refused(lab3, "unproven", ["3 different versions", "--survivor etcd-1.example.com"], of_all=True)
     kill_after(lab3, "RemoveMember", "--survivor", "etcd-1.example.com")
     assert_repaired(lab3, run(lab3), "degraded")
     assert_cluster_complete(lab3, writes)
