@@ -6,6 +6,7 @@ Batches return output recorded on real hosts. Other commands run in a local bash
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -47,6 +48,7 @@ class Counted(LocalShell):
     data: Path = Path("/nowhere")
     calls: list[object] = field(default_factory=list)
     meanwhile: list[str] = field(default_factory=list)
+    peer_url: str = ""
     probes: int = 0
     """How often it was asked to connect to other members, which it does not do."""
 
@@ -58,6 +60,7 @@ class Counted(LocalShell):
         """Return the recorded output with the local data path; empty if the fact was not recorded."""
         if fact in ("discovery", "conf"):
             conf = str(printed("healthy")["conf"]["stdout"]).replace("/var/lib/etcd", str(self.data))
+            conf += f"\nETCD_INITIAL_ADVERTISE_PEER_URLS={self.peer_url}\n" * bool(self.peer_url)
             files = printed_files({CONF: conf, VENDOR: unit(f"EnvironmentFile=-{CONF}", "ExecStart=/usr/bin/etcd")})
             return Output(
                 0, f"runtime=service etcd.service\nunit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n", ""
@@ -95,6 +98,16 @@ def healthy() -> Counted:
     return Counted(said=printed("healthy"))
 
 
+def healthy_cluster() -> dict[str, Counted]:
+    """Return a host for each recorded member. The same recording on three hosts would be three copies of one member."""
+    said, hosts = printed("healthy"), {}
+    text = str(said["api"]["stdout"])
+    for n, member in enumerate(json.loads(re.findall(r"(?m)^list=(.*)", text)[0])["members"]):
+        api = said["api"] | {"stdout": re.sub(r'"member_id":\d+', f'"member_id":{member["ID"]}', text)}
+        hosts[name(n)] = Counted(said=said | {"api": api}, peer_url=member["peerURLs"][0])
+    return hosts
+
+
 def deaf(folder: Path, log: list[tuple[str, bytes]]) -> Counted:
     """Return a running but unhealthy member with this WAL and the sample database."""
     (folder / "member/snap").mkdir(parents=True)
@@ -114,14 +127,14 @@ def test_one_batch_reads_a_host() -> None:
 
 
 def test_healthy_cluster_takes_one_batch_per_host() -> None:
-    hosts = {name(n): healthy() for n in range(3)}
+    hosts = healthy_cluster()
     assert all(facts.api.is_healthy for facts in surveyed(hosts).values())
     assert [remote.calls for remote in hosts.values()] == [[DISCOVERY, EVERY]] * 3
     assert not any(remote.probes for remote in hosts.values())
 
 
 def test_second_survey_reads_only_what_can_change() -> None:
-    hosts = {name(n): healthy() for n in range(3)}
+    hosts = healthy_cluster()
     known = surveyed(hosts)
     Surveyor(hosts, "/backup").all(known)  # type: ignore[arg-type]
     assert [remote.calls[2:] for remote in hosts.values()] == [[EVERY - STATIC_FACTS]] * 3
