@@ -61,6 +61,8 @@ class Candidate:
     """When the member lost its leader, in Unix time."""
     fault: str = ""
     """Why the member has to be replaced. Its WAL still shows what another survivor would lose."""
+    is_marked: bool = False
+    """An unfinished recovery has chosen it. A fenced peer saves its commit index, which must not change that choice."""
 
     @property
     def refusal(self) -> str:
@@ -94,8 +96,8 @@ class Candidate:
 
     @property
     def rank(self) -> tuple[int, ...]:
-        """The sort key, greater being better: extent, then Raft's order, then committed index, then revision."""
-        return (*self.extent, *self.last, self.committed, self.revision)
+        """The sort key, greater being better: extent, Raft's order, an earlier choice, committed index, revision."""
+        return (*self.extent, *self.last, self.is_marked, self.committed, self.revision)
 
     @property
     def max_revision(self) -> int:
@@ -154,6 +156,7 @@ def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candida
             has_stale_entries=data.log.stale,
             tail=data.tail,
             leader_lost=data.leader_lost,
+            is_marked=facts.own_marker is not None,
         )
         found.append(candidate)
     return sorted(found, key=lambda c: c.rank, reverse=True)

@@ -24,6 +24,7 @@ from tests.unit.builders import (
     name,
     names,
     peer,
+    recovery_marker,
     stopped,
     survey,
     unreachable,
@@ -100,3 +101,11 @@ def test_an_unmounted_disk_is_not_given_up_with_another_history():
 def test_a_stuck_disk_is_named_before_a_start_or_a_forced_start(second):
     found = decided(survey(running(0, State.STUCK_IN_IO), second, emptied(2)), Decisions())
     assert codes(found) == [("disk-not-responding", name(0))]
+
+
+@pytest.mark.parametrize(("last", "survivor"), [(100, 0), (101, 1)])
+def test_only_more_data_displaces_the_marked_survivor(last, survivor):
+    five = members(*range(5))
+    marked = stopped(0, data(0, five, commit=99, consistent=99), marker=recovery_marker())
+    hosts = survey(marked, stopped(1, data(1, five, last=(2, last))), *map(emptied, (2, 3, 4)))
+    assert diagnose(inventory(5), hosts).survivor == name(survivor)
