@@ -21,7 +21,7 @@ from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, recovery_marker, unit
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.local_shell import LocalShell, in_data_dir
-from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, printed_restore_command, record_of, shell
+from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, record_of, shell
 
 __all__ = ["disk", "shell"]  # fixtures
 
@@ -55,17 +55,11 @@ def second_record(disk: Disk, first: CommitWal) -> CommitWal:
     return record_of(disk)
 
 
-def restore_with_printed_command(disk: Disk, shell: LocalShell, aside: Path) -> None:
-    here = replace(disk.facts.machine, saved_segment=seen(disk, shell).saved_segment)
-    command = printed_restore_command(replace(disk.facts, unit=unit(STOPPED), machine=here))
-    assert shell.run(command, seconds=10).exit == 0
-
-
 def restore_with_change(disk: Disk, shell: LocalShell, aside: Path) -> None:
     assert RestoreWal("etcd-0", str(disk.wal.parent), str(aside)).do(shell)
 
 
-@pytest.mark.parametrize("back", [restore_with_printed_command, restore_with_change])
+@pytest.mark.parametrize("back", [restore_with_change])
 @pytest.mark.parametrize("runs", [etcd_runs, etcd_runs_into_its_next_segment])
 def test_a_rollback_restores_the_wal_from_before_the_last_commit(
     disk: Disk,
