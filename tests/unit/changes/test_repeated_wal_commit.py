@@ -159,7 +159,7 @@ def test_an_original_saved_by_an_interrupted_run_does_not_overwrite_later_writes
     with pytest.raises(ChangeFailedError, match="etcd has written to these WAL segments"):
         restore_with_change(disk, shell, aside)
     assert record_of(disk).do(shell)
-    restore_with_printed_command(disk, shell, aside)
+    restore_with_change(disk, shell, aside)
     assert disk.wal.read_bytes() == written
 
 
