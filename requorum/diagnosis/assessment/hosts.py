@@ -39,7 +39,7 @@ NO_DATA = DataDir(None, None, "", unwritten=True)
 
 
 class Standing(Enum):
-    """What a host has, compared with the kept data. Every reached host but the first kind gets a new member."""
+    """What a host has, compared with the kept data. A reached host gets a new member unless it is `OWN`."""
 
     OWN = auto()
     """The data of its own member of the kept cluster."""

@@ -200,7 +200,7 @@ def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Prob
 
 
 def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list[HostFacts]:
-    """Return the hosts whose data no earlier decision has given up. `--survivor` overrules such a decision."""
+    """Return the hosts whose data no earlier decision has discarded. `--survivor` overrules such a decision."""
     replaced = recorded_details(reached, REPLACE) if any(facts.api.is_healthy for facts in reached) else {}
     names = {
         facts.name

@@ -82,7 +82,7 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
 def find_misplaced_data(
     hosts: Iterable[HostFacts], inventory: Inventory, survey: Survey, revision: int = 0, max_revision: int = 0
 ) -> list[Problem]:
-    """Return the empty hosts that have something which may be newer than `revision`, unless it was given up.
+    """Return the empty hosts that have something which may be newer than `revision`, unless its loss is accepted.
 
     Args:
         hosts: The hosts to check.

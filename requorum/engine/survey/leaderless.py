@@ -60,7 +60,7 @@ def _listed_urls(facts: HostFacts) -> tuple[str, ...]:
 
 
 def _process_of(facts: HostFacts) -> Process | None:
-    """Return the member's process; None if there is none, or if it cannot be told from another."""
+    """Return the member's process; None if there is none, or if several use its data."""
     own = [one for one in facts.processes if one.has_arguments and one.uses_data_of(facts.conf)]
     return own[0] if len(own) == 1 else None
 
