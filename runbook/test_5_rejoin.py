@@ -153,12 +153,21 @@ class Join:
         executor.apply(operations.marker.remove_force_marker(self.joiner, self.listed))
         with showing_catch_up(self.cluster, self.etcd):
             executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor))
-            # Some services count as started before etcd is serving.
-            wait_for(Learner(self.cluster, self.etcd).check_ready, [], timeout=30 + seconds_to_load(self.survivor))
+            self.wait_until_ready()
+        if self.cluster.run.auth_enabled and (
+            restart := operations.etcd.load_received_auth(self.etcd.read_facts("unit", "process"), self.survivor)
+        ):
+            executor.apply(restart)
+            self.wait_until_ready()
+
+    def wait_until_ready(self) -> None:
+        """Wait until a learner can be promoted. Some services count as started before etcd is serving."""
+        wait_for(Learner(self.cluster, self.etcd).check_ready, [], timeout=30 + seconds_to_load(self.survivor))
 
     def promote(self, executor: Executor) -> None:
         """Run `member promote`, and start the host's clients of etcd. If they fail, their own steps try again."""
-        executor.apply(operations.membership.promote(self.survivor, self.joiner, self.members))
+        through = Learner(self.cluster, self.etcd).find_promoter()
+        executor.apply(operations.membership.promote(through, self.joiner, self.members))
         executor.attempt(ClientHost(self.cluster.run, self.etcd.name).after_join())
 
     def roll_back(self, executor: Executor) -> str:

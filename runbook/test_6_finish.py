@@ -38,7 +38,7 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
         listed = cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members(host.etcd.read_facts("conf"), listed))
+        executor.apply(operations.etcd.list_members(host.etcd.read_facts("conf"), listed, cluster.reached))
     with postcondition("initial-cluster lists every member"):
         peer_urls = {url for member in listed.members for url in member.peer_urls}
         assert {url for _, url in host.etcd.conf.initial_cluster} == peer_urls

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from requorum.api import (
     FROM_SURVIVOR,
+    QUORUM,
     Cluster,
     Executor,
     HistoryRepair,
@@ -18,6 +19,7 @@ from requorum.api import (
     Role,
     Roles,
     action,
+    note,
     operations,
     postcondition,
     precondition,
@@ -58,6 +60,12 @@ def unforced_last(roles: Roles) -> set[str]:
 def unforced_early(roles: Roles) -> set[str]:
     """Select the other hosts with the flag."""
     return set(roles.hosts(ManualForceRepair.role())) - {*roles.hosts(unforced_late), *roles.hosts(unforced_last)}
+
+
+@role
+def copied_originals(roles: Roles) -> list[str]:
+    """Select the members whose data another host has started from."""
+    return HistoryRepair.originals(roles)
 
 
 @step(22.5, "Compare the stopped histories again", on=HistoryRepair.role(once=True), when=FROM_SURVIVOR)
@@ -108,6 +116,28 @@ def test_restart_forced_member(host: Host, cluster: Cluster) -> None:
     with postcondition("the member serves without --force-new-cluster", otherwise=host.etcd.log_advice):
         wait_until_healthy(host.etcd)
         assert not host.etcd.is_forced(), "etcd is running with the flag."
+
+
+@step(58.8, "Restart the member if a copy has renamed it", on=copied_originals, when=QUORUM)
+def test_restart_renamed_member(host: Host, cluster: Cluster) -> None:
+    """A copy announces its own name and client URLs under the original's ID. Only a start announces them again."""
+    repair = HistoryRepair(cluster.run)
+    with precondition("every other member is healthy, so this one can restart", after=51, otherwise=PEER_ADVICE):
+        wait_for_members(cluster, lambda: unhealthy_peers(cluster, host.etcd))
+    with action("restart etcd if it is listed as another host", otherwise=host.etcd.log_advice) as executor:
+        facts = host.etcd.read_facts("members")
+        if repair.is_renamed(facts, cluster.reached):
+            if repair.can_restart_originals:
+                executor.apply(operations.etcd.restart(facts, seconds_to_load(facts)))
+            else:
+                task = f"Restart etcd on {host.name} when writes can pause. It is listed with another host's name or client URL."
+                note(task, topic="manual-task")
+    if repair.can_restart_originals:
+        with postcondition("the member serves under its own name and client URLs", otherwise=host.etcd.log_advice):
+            wait_until_healthy(host.etcd)
+            assert not repair.is_renamed(host.etcd.read_facts("members"), cluster.reached), (
+                "It is listed as another host."
+            )
 
 
 # The details of the steps above

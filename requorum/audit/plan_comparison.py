@@ -21,6 +21,8 @@ DIFFERENT, FAILED, UNKNOWN = "done differently", "failed", "outcome unknown"
 NOT_DONE, NOT_PLANNED = "not done", "not planned"
 
 _RESULTS = {"done": AS_PLANNED, "held": ALREADY_APPLIED, "failed": FAILED, "unknown": UNKNOWN}
+_PROMOTION = "etcdctl member promote "
+"""This change may have to run on the leader, which a plan cannot know."""
 _SITE_ACTION = "site action: "
 
 
@@ -112,11 +114,12 @@ def _match(rows: list[Row], attempt: Row, *, is_exact: bool) -> bool:
     """Enter an attempt in the first free row with the same text, or else the same heading. Return whether there is one."""
     for index, row in enumerate(rows):
         is_early = is_exact and row.step.startswith(FRESH_SNAPSHOT) and attempt.status == AS_PLANNED
-        if row.done or row.host != attempt.host or not (row.step == attempt.step or is_early):
+        is_on_host = row.host == attempt.host or row.planned.startswith(_PROMOTION)
+        if row.done or not is_on_host or not (row.step == attempt.step or is_early):
             continue
         if _sorted(row.planned) == _sorted(attempt.done) if is_exact else row.heading == attempt.heading:
             status = DIFFERENT if attempt.status == AS_PLANNED and not is_exact else attempt.status
-            rows[index] = replace(row, status=status, done=attempt.done)
+            rows[index] = replace(row, host=attempt.host, status=status, done=attempt.done)
             return True
     return False
 

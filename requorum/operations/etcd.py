@@ -19,6 +19,7 @@ from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.replayed import ExpectedState
 from requorum.etcd.storage.wal.segment import state_record
+from requorum.etcd.versions import capabilities
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.machine import ASIDE_PREFIX
@@ -151,9 +152,14 @@ def list_only_itself(facts: HostFacts) -> list[Change]:
     return set_initial_cluster(facts, [_itself(facts)], "existing")
 
 
-def list_members(facts: HostFacts, through: HostFacts) -> list[Change]:
-    """Set `initial-cluster` to the member list of `through`. Raises MissingFactError if that list is unknown."""
-    return set_initial_cluster(facts, through.members, None)
+def list_members(facts: HostFacts, through: HostFacts, hosts: Iterable[HostFacts] = ()) -> list[Change]:
+    """Set `initial-cluster` to the member list of `through`. Raises MissingFactError if that list is unknown.
+
+    The members on `hosts` get their configured names, which the list has only after their next start.
+    """
+    names = {frozenset(one.conf.peer_urls): one.conf.name for one in hosts}
+    members = [replace(one, name=names.get(frozenset(one.peer_urls), one.name)) for one in through.members]
+    return set_initial_cluster(facts, members, None)
 
 
 def list_members_for_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
@@ -168,12 +174,28 @@ def _itself(facts: HostFacts) -> Member:
     return Member(0, facts.conf.name, facts.conf.peer_urls, (), False)
 
 
+def _unique_names(facts: HostFacts, members: Iterable[Member]) -> dict[str, str]:
+    """Return a name for each peer URL. etcd takes all entries of `initial-cluster` with one name for one member.
+
+    It finds itself by its configured name and the others by their URLs, so another member's name can get a suffix.
+    """
+    names, own = dict[str, str](), facts.conf.name
+    for member in members:
+        name = member.name
+        if not name or set(member.peer_urls) & set(facts.conf.peer_urls):
+            name = own
+        elif name in (own, *names.values()):
+            name = f"{name}-{member.hex_id}"
+        names |= dict.fromkeys(member.peer_urls, name)
+    return names
+
+
 def set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str | None) -> list[Change]:
     """Edit the settings, keeping the file's order of members. A member without a name has not started yet: it is this one.
 
     Raises MissingFactError if a member's name cannot be written to the file.
     """
-    wanted = {url: name for m in members for url, name in ((url, m.name or facts.conf.name) for url in m.peer_urls)}
+    wanted = _unique_names(facts, members)
     order = [url for _, url in facts.conf.initial_cluster if url in wanted]
     order += [url for url in wanted if url not in order]
     values = {"initial-cluster": ",".join(f"{wanted[url]}={url}" for url in order)}
@@ -210,6 +232,20 @@ def start_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
     if has_large_database(through):
         starts = [replace(one, receives_in=facts.conf.snap_dir) if isinstance(one, Start) else one for one in starts]
     return [*runtime.start_at_boot(facts), *starts]
+
+
+def restart(facts: HostFacts, loading: int = 0) -> list[Change]:
+    """Stop etcd, start it and wait until it serves, allowing `loading` extra seconds."""
+    return [*stop(facts), *runtime_of(facts).start(facts, loading)]
+
+
+def load_received_auth(facts: HostFacts, through: HostFacts) -> list[Change]:
+    """Restart a member that has joined a cluster with authentication, if its version needs that.
+
+    Such a member otherwise rejects every token that it issues. As the leader, it would not expire any lease.
+    """
+    version = facts.machine.etcd_version or through.machine.etcd_version
+    return [] if capabilities(version).loads_received_auth else restart(facts, seconds_to_load(through))
 
 
 def enable_at_boot(facts: HostFacts) -> list[Change]:

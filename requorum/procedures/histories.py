@@ -11,8 +11,13 @@ from requorum.diagnosis.assessment.hosts import NO_RESPONSE, Standing
 from requorum.diagnosis.assessment.means import HISTORIES, Compare
 from requorum.diagnosis.assessment.selection import ask_for_choice, compare_histories, is_loss_accepted
 from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import lines
 from requorum.engine.comparisons.histories import HistoryComparison
+from requorum.engine.restart_order import Moment, can_spare_a_member, diagnosis_of
+from requorum.engine.roles import Roles
+from requorum.engine.run import Run
+from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.repair import Repair
@@ -39,7 +44,35 @@ class HistoryRepair(Repair):
 
     def describe(self) -> str:
         """Say what becomes of the other histories."""
-        return "The data there belongs to another history than the survivor's. It will not be merged."
+        text = "The data there belongs to another history than the survivor's. It will not be merged."
+        if self.can_restart_originals and (names := ", ".join(self.originals(self.run))):
+            text += f" etcd on {names} will be restarted after the joins if a copy has renamed it in the member list."
+        return text
+
+    @classmethod
+    def originals(cls, roles: Roles | Run) -> list[str]:
+        """Return the members that a copy of their data has renamed, or can rename until it is fenced."""
+        found, hosts = diagnosis_of(roles), roles.reached.values()
+        ids = [own_id(facts) for facts in hosts if own_id(facts)]
+        return [
+            facts.name
+            for facts in hosts
+            if facts.name in found.members and (ids.count(own_id(facts)) > 1 or cls.is_renamed(facts, hosts))
+        ]
+
+    @staticmethod
+    def is_renamed(facts: HostFacts, hosts: Iterable[HostFacts]) -> bool:
+        """Return whether a member is listed with the name or a client URL of another host."""
+        listed = facts.api.members.of(facts.conf.peer_urls) if facts.api.members else None
+        if listed is None:
+            return False
+        foreign = {listed.name, *listed.client_urls} - {facts.conf.name, *facts.conf.client_urls}
+        return any(foreign & {other.conf.name, *other.conf.client_urls} for other in hosts)
+
+    @property
+    def can_restart_originals(self) -> bool:
+        """Whether the other members keep the quorum during such a restart."""
+        return can_spare_a_member(self.run, Moment.AFTER_JOINS)
 
     def findings(self) -> Iterable[Problem]:
         """Name the hosts of the other histories."""

@@ -50,6 +50,18 @@ class Learner:
         remedy = f"{self._etcd.log_advice}\nFix the cause and rerun.\n{LEAVE_OUT}"
         return [Problem("learner-not-ready", self._etcd.name, reason, remedy)]
 
+    def find_promoter(self) -> HostFacts:
+        """Return the host through which to promote: the leader's under authentication, and otherwise the survivor.
+
+        A follower may forward the request without its login. `--plan` cannot know the leader, and names the survivor.
+        """
+        run, survivor = self._cluster.run, self._cluster.survivor
+        if run.mode != "recovery" or not run.auth_enabled:
+            return survivor.surveyed
+        leader = survivor.status.leader
+        urls = {url for member in survivor.members.members if member.id == leader for url in member.peer_urls}
+        return next((facts for facts in run.reached.values() if urls & set(facts.conf.peer_urls)), survivor.surveyed)
+
     def _obstacle(self) -> str:
         survivor, conf = self._cluster.survivor, self._etcd.surveyed.conf
         listed = survivor.members.of(conf.peer_urls)

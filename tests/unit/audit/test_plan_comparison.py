@@ -125,3 +125,12 @@ def test_a_wal_that_needed_no_commit_is_no_deviation() -> None:
 def test_only_the_final_snapshot_may_be_saved_ahead_of_its_step(step: str, expected: list[str]) -> None:
     plan = PlanRecorded("matches", "", "", "", ((step, "a", "save"),))
     assert statuses(plan, *attempt("test_join[b]", "save", "done"), *attempt(step, "save", "held")) == expected
+
+
+def test_only_a_promotion_may_run_on_another_host_than_planned() -> None:
+    promote = "etcdctl member promote <ID of c>"
+    assert statuses(
+        PlanRecorded("matches", "", "", "", (("s[c]", "b", promote), ("s[c]", "b", "reload"))),
+        *attempt("s[c]", promote, "done"),
+        *attempt("s[c]", "reload", "done"),
+    ) == ["done as planned", "not done", "not planned"]

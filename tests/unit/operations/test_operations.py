@@ -172,6 +172,11 @@ def test_a_joiner_lists_the_current_members_and_itself() -> None:
         assert value(changes, "initial-cluster-state") == "existing"
 
 
+def test_a_renamed_member_keeps_its_configured_name_in_initial_cluster() -> None:
+    through = healthy(2, (replace(member(0), name="m1"), member(1), member(2)))
+    assert operations.etcd.list_members(through, through, [healthy(0)]) == []
+
+
 def test_members_keep_the_order_of_the_file() -> None:
     old = facts(1, conf=conf(1, (2, 0, 1)))
     assert operations.etcd.list_members(old, healthy(0)) == []
@@ -391,3 +396,28 @@ def test_simulated_changes_are_idempotent(old: HostFacts, changes: list[Change])
         assert change.host == old.name
         assert change.describe()
     assert applied(changes, facts) == facts
+
+
+@pytest.mark.parametrize(
+    ("listed", "written"),
+    [
+        (("m2", "m1", ""), (f"m2-{member(0).hex_id}", "m1", "m2")),
+        (("m1", "m1", ""), ("m1", f"m1-{member(1).hex_id}", "m2")),
+        (("m0", "m1", "m1"), ("m0", "m1", "m2")),
+    ],
+)
+def test_names_in_initial_cluster_are_unique(listed: tuple[str, ...], written: tuple[str, ...]) -> None:
+    """A copy of a member's data renames that member when it starts."""
+    through = healthy(0, tuple(replace(member(n), name=one) for n, one in enumerate(listed)))
+    joiner = emptied(2)
+    joiner = applied(operations.etcd.list_members_for_joiner(joiner, through), joiner)
+    assert joiner.conf.initial_cluster == tuple((one, peer(n)) for n, one in enumerate(written))
+
+
+@pytest.mark.parametrize(
+    ("version", "restarts"), [("3.3.25", True), ("3.4.21", True), ("3.4.22", False), ("3.5.5", True), ("3.5.6", False)]
+)
+def test_an_old_joiner_restarts_to_load_authentication(version: str, restarts: bool) -> None:
+    joiner = replace(healthy(1), machine=replace(healthy(1).machine, etcd_version=version))
+    changes = operations.etcd.load_received_auth(joiner, healthy(0))
+    assert [type(one).__name__ for one in changes] == (["StopEtcd", "StartEtcd"] if restarts else [])

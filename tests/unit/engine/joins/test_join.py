@@ -25,6 +25,7 @@ class Etcd:
     def __init__(self, n: int, *, votes: bool = False, revision: int = 7, keys: int = 3, **other: object) -> None:
         self.n, self.votes, self.revision, self.keys = n, votes, revision, keys
         self.id, self.errors = other.get("id", node(n)), other.get("errors", [])
+        self.leader = other.get("leader", node(0))
         self.asked: list[str] = []
         self.hashes = iter((1, 1))
         self.compacted, self.compactions = 0, iter(list[int]())
@@ -42,7 +43,9 @@ class Etcd:
             return json.dumps({"header": {"cluster_id": 1}, "members": listed})
         if script == STATUS_COMMAND:
             header = {"cluster_id": 1, "member_id": self.id, "revision": self.revision}
-            return json.dumps([{"Status": {"header": header, "version": "3.4.23", "errors": self.errors}}])
+            return json.dumps(
+                [{"Status": {"header": header, "version": "3.4.23", "errors": self.errors, "leader": self.leader}}]
+            )
         if "hashkv" in script:
             hashed = {"hash": next(self.hashes), "compact_revision": next(self.compactions, -1)}
             return json.dumps([{"HashKV": {"header": {"cluster_id": 1}, **hashed}}])
@@ -212,3 +215,20 @@ def test_a_lasting_difference_after_a_compaction_is_reported() -> None:
     survivor, joiner = Etcd(0), Etcd(1)
     joiner.hashes, survivor.compactions, joiner.compactions = iter((2, 2)), iter((5, 5)), iter((5, 5))
     assert len(cluster(survivor, joiner).differing([name(0), name(1)])) == 1
+
+
+@pytest.mark.parametrize(
+    ("mode", "has_auth", "leader", "expected"),
+    [
+        ("recovery", True, 1, 1),
+        ("recovery", True, 0, 0),
+        ("recovery", True, 4, 0),
+        ("recovery", False, 1, 0),
+        ("plan", True, 1, 0),
+    ],
+)
+def test_the_leader_promotes_under_authentication(mode: str, has_auth: bool, leader: int, expected: int) -> None:
+    """A follower forwards the request without the login, and retries until the client gives up."""
+    fixture = cluster(Etcd(0, votes=True, leader=node(leader)), Etcd(1), mode)
+    fixture.run.auth_enabled = has_auth
+    assert Learner(fixture, fixture.member(name(1))).find_promoter().name == name(expected)
