@@ -16,10 +16,15 @@ FLAGS = {
     "survivor": ("HOST", "keep this host's data"),
     "accept-loss": ("", "give up writes that the survivor or snapshot lacks"),
     "accept-failover": ("", "let Patroni promote a node that may lack data"),
+    "accept-difference": ("KIND", "continue after this comparison of keys has failed"),
+    "fence": ("", "if refused, still fence emptied and removed members"),
     "replace": ("HOST", "replace this host's member; may be repeated"),
     "quota": ("SIZE", "raise etcd's quota to this size, such as 8GiB"),
 }
 """For each flag, the name of its value, if it takes one, and its help."""
+
+DIFFERENCES = ("v3", "v2", "v2-memory", "bump")
+"""The comparisons that `--accept-difference` can name. Accepting one says nothing about the others."""
 
 _SIZE = re.compile(r"([0-9]{1,19}(?:\.[0-9]{1,9})?) ?(?:([KMGT])(I?B?)|B?)")
 _UNITS = {"GiB": 2**30, "GB": 10**9, "MiB": 2**20, "MB": 10**6, "": 1}
@@ -42,6 +47,8 @@ class Decisions:
     quota: int = 0
     """The new backend quota in bytes; 0 leaves it as it is."""
     accept_failover: bool = False
+    differences: tuple[str, ...] = ()
+    fence: bool = False
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:
@@ -54,6 +61,8 @@ class Decisions:
             accept_loss="--accept-loss" in last,
             accept_failover="--accept-failover" in last,
             replace=tuple(value for name, value in pairs if name == "--replace"),
+            differences=tuple(value for name, value in pairs if name == "--accept-difference"),
+            fence="--fence" in last,
             quota=parse_size(last.get("--quota", "")),
         )
 
@@ -65,6 +74,8 @@ class Decisions:
             *([f"--survivor {self.survivor}"] if self.survivor else []),
             *(["--accept-loss"] if self.accept_loss else []),
             *(["--accept-failover"] if self.accept_failover else []),
+            *(f"--accept-difference {kind}" for kind in self.differences),
+            *(["--fence"] if self.fence else []),
             *(f"--replace {name}" for name in self.replace),
             *([f"--quota {_format_size(self.quota)}"] if self.quota else []),
         )
@@ -79,6 +90,8 @@ class Decisions:
             accept_loss=self.accept_loss or later.accept_loss,
             replace=tuple(sorted({*self.replace, *later.replace} - {survivor})),
             accept_failover=self.accept_failover or later.accept_failover,
+            differences=tuple(sorted({*self.differences, *later.differences})),
+            fence=self.fence or later.fence,
             quota=later.quota or self.quota,
         )
 

@@ -30,7 +30,13 @@ _VALUES = (
     "to-revision",
     "forks",
 )
-_FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version", "accept-loss", "accept-failover")
+_FLAGS = (
+    "preconditions",
+    "ask-pass",
+    "ask-become-pass",
+    "allow-untested-version",
+    *(name for name, (metavar, _) in FLAGS.items() if not metavar),
+)
 _LISTS = ("identity", *(name for name, (metavar, _) in FLAGS.items() if metavar))
 
 
@@ -132,7 +138,8 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         parser.add_argument("--identity", action="append", metavar="FILE", help=text)
         text = "replay the WAL up to revision N, or to `latest`"
         parser.add_argument("--to-revision", metavar="N", help=argparse.SUPPRESS if name == "abort" else text)
-    _add_decisions(parser, listed={"check": (), "abort": ("lost",)}.get(name, tuple(FLAGS)))
+    common = tuple(flag for flag in FLAGS if flag not in ("accept-difference", "fence"))  # A refusal prints these.
+    _add_decisions(parser, listed={"check": (), "abort": ("lost", "fence")}.get(name, common))
     if name in ("recover", "abort"):
         parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
         parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")

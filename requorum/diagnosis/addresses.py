@@ -15,6 +15,7 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from requorum.diagnosis.assessment.hosts import Standing
+from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
 from requorum.diagnosis.hazards.other_process import is_other_etcd
 from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
@@ -302,6 +303,7 @@ def describe_need_to_force(outage: Outage) -> str:
 def describe_loss(loss: str, outage: Outage) -> str:
     """Return the survivor's loss, without the warning about lost members if there are none."""
     is_complete = len(outage.having(MemberState.INTACT, MemberState.HALF_FORCED)) == len(outage.voters)
+    is_complete &= not any(map(has_unverified_copy, outage.hosts.current))
     return loss.replace(UNKNOWN_LOSS, ALL_READ) if is_complete else loss
 
 

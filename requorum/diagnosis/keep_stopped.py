@@ -4,10 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from requorum import invocation
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.wording import command, lines
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
+
+UNFENCED = frozenset({"emptied-voter-not-stopped", "stale-member-not-stopped", "abort-empty-host-can-start"})
+"""The problems that `--fence` resolves. A run that continues fences these hosts anyway."""
 
 
 def stays_stopped(facts: HostFacts) -> bool:
@@ -25,6 +31,25 @@ def keep_stopped_command(facts: HostFacts) -> str:
     return facts.advisor.keep_stopped_command(facts)
 
 
+def is_fenceable(facts: HostFacts) -> bool:
+    """Return whether a fence would stop etcd on a host, without losing files that only its process has."""
+    is_outside = facts.unit.load == "not-found" or facts.advisor.stray_processes(facts)
+    return not (is_outside or facts.unit.runtime.manifest_missing or process_with_detached_files(facts))
+
+
+def fence_advice(facts: HostFacts, when: str, line: str) -> str:
+    """Return how to keep etcd stopped: with the command `line`, unless Requorum does not control the process."""
+    if is_fenceable(facts):
+        return lines(f"{when}, have this host fenced:", command(line))
+    if process_with_detached_files(facts):
+        return "Do not stop it yet, because its data exists only in open files. Start no other member."
+    return lines(f"etcd runs outside its service here. {when}, stop it:", command(keep_stopped_command(facts)))
+
+
+def _advise(facts: HostFacts, when: str) -> str:
+    return fence_advice(facts, when, invocation.command("recovery", adding=Decisions(fence=True)))
+
+
 def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:
     """Return the voters that have lost their data and could run when other members are started.
 
@@ -37,7 +62,7 @@ def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:
             facts.name,
             "It has no usable data, and etcd is running or can start. "
             "It could elect a member that is behind, which would discard committed writes.",
-            lines("Before you start any other member, keep etcd stopped here:", command(keep_stopped_command(facts))),
+            _advise(facts, "Before you start any other member or host yourself"),
         )
         for facts in voters
         if lacks_usable_data(facts) and not stays_stopped(facts)
@@ -51,7 +76,7 @@ def stale_member_problems(stale: Iterable[HostFacts]) -> list[Problem]:
             "stale-member-not-stopped",
             facts.name,
             "etcd is running or can start. With other removed members it could form the old quorum again.",
-            lines("Before anything else, keep etcd stopped here:", command(keep_stopped_command(facts))),
+            _advise(facts, "Unless you can continue the recovery at once"),
         )
         for facts in stale
         if not stays_stopped(facts)

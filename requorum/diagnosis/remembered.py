@@ -48,7 +48,13 @@ def record_decisions(inventory: Inventory, survey: Survey, survivor: str, marker
 
 
 def recall_decisions(
-    inventory: Inventory, survey: Survey, markers: Sequence[Marker], *, restores: bool = False, aborts: bool = False
+    inventory: Inventory,
+    survey: Survey,
+    markers: Sequence[Marker],
+    *,
+    restores: bool = False,
+    aborts: bool = False,
+    once_lost: Sequence[str] = (),
 ) -> Recalled:
     """Return the inventory's own flags together with the recorded ones that still apply.
 
@@ -58,6 +64,7 @@ def recall_decisions(
         markers: those of the unfinished recovery.
         restores: the run was given a snapshot.
         aborts: the run is an abort, which discards no data.
+        once_lost: what `--lost` has named in earlier runs. It stays valid, so that a finished command can be repeated.
 
     Raises:
         DecisionError: `--lost` names neither a host nor a member without one.
@@ -66,7 +73,7 @@ def recall_decisions(
     if (words := set(typed.lost) - set(survey)) and reached_hosts(survey):
         earlier = (m.decided for f in reached_hosts(survey) for m in (f.marker, f.forced_by, f.restored_by) if m)
         valid = {name for one in earlier if one for name in Decisions.parse(one.flags).lost if name in words}
-        valid |= {name for name in words if _members_named(name, inventory, survey)}
+        valid |= {name for name in words if name in once_lost or _members_named(name, inventory, survey)}
         resolve_decisions(inventory, typed, valid | {name_for_flag(m, survey) for m in _hostless(inventory, survey)})
     if not any(marker.decided for marker in markers):
         return Recalled(typed)

@@ -15,7 +15,7 @@ from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
-from requorum.diagnosis.keep_stopped import stays_stopped
+from requorum.diagnosis.keep_stopped import fence_advice, stays_stopped
 from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.diagnosis.verdict.lineage import own_id, removed_by
 from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, known_members, login_advice, reached_hosts
@@ -268,7 +268,7 @@ def _check_empty_hosts_stopped(reached: Sequence[HostFacts]) -> list[Problem]:
             facts.name,
             "The host has no data, and its etcd is able to start. It would bootstrap a new cluster while etcd on "
             f"{', '.join(survivors)} restarts to get its liveness probe back.",
-            f"Keep etcd stopped on {facts.name}, then abort again:\n  {facts.advisor.keep_stopped_command(facts)}",
+            fence_advice(facts, "To continue", invocation.command("abort", adding=Decisions(fence=True))),
         )
         for facts in empty
         if survivors and facts.name not in survivors and not stays_stopped(facts)

@@ -1,6 +1,6 @@
 """Outline the earlier runs of a recovery from their journals, so that the report can show the recovery as a whole.
 
-This only serves the report. It never raises, and it reads within a fixed budget of time and size.
+No repair depends on this. It never raises, and it reads within a fixed budget of time and size.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from requorum.audit.builder import build_report
 from requorum.audit.journal import Entry, Journal, VerificationError
 from requorum.audit.model import Report
 from requorum.audit.overview import key_facts
-from requorum.audit.records import Run, RunOutline
+from requorum.audit.records import Run, RunOutline, VerdictGiven
 from requorum.audit.recovery import recovery_of
 from requorum.audit.timeline import timeline_of
 
@@ -42,6 +42,21 @@ def outline_earlier_runs(own: Path, recoveries: Mapping[str, str]) -> list[RunOu
     reader.start()
     reader.join(SECONDS)
     return [outline for name, outline in sorted(found.copy().items()) if name != own.name]
+
+
+def read_earlier_flags(own: Path, hosts: tuple[str, ...]) -> set[str]:
+    """Return the flags with which the latest runs next to the directory `own` have planned work on these hosts."""
+    flags, deadline = set[str](), time.monotonic() + SECONDS
+    with suppress(OSError):
+        for path in sorted(own.parent.glob("*/journal.jsonl"), reverse=True):
+            if time.monotonic() > deadline:
+                break
+            with suppress(OSError, VerificationError):
+                records = (entry.record for entry in Journal(path).entries())
+                verdict = next((one for one in records if isinstance(one, VerdictGiven)), None)
+                if verdict and verdict.loss and verdict.hosts == hosts:
+                    flags.update(verdict.decisions)
+    return flags
 
 
 def _collect(own: Path, recoveries: Mapping[str, str], found: dict[str, RunOutline], deadline: float) -> None:

@@ -22,6 +22,9 @@ BACKUP_PREFIX = f"{BACKUP_STEM}-"
 ASIDE_PREFIX = f"{BACKUP_PREFIX}requorum-"
 """Followed by a recovery ID, the directory inside the data directory to which that recovery moves old data."""
 
+COPY_PREFIX = f"{BACKUP_PREFIX}replaced-by-copy-"
+"""Begins the directory of the files that a copy has replaced. The last Raft index of that copy and the run follow."""
+
 COMMITTED = "committed"
 """A file next to a WAL segment that was saved before a commit record was appended: inode and mtime of its replacement."""
 

@@ -24,7 +24,8 @@ from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.platforms.registry import platforms_for
-from requorum.plugin import options, passwords, put_back, signals
+from requorum.plugin import early_fence, options, passwords, put_back, signals
+from requorum.plugin.early_changes import EarlyChange, EarlyChangeError
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
@@ -114,7 +115,7 @@ class Controller(StepRunner):
         except KeyboardInterrupt:
             self.interrupt()
             self._refuse(session, f"The run was stopped by {signals.STOP_SIGNALS} before any step started.", RERUN)
-        except (NotConfirmedError, LockedError, put_back.PutBackError) as error:
+        except (NotConfirmedError, LockedError, EarlyChangeError) as error:
             self._refuse(session, str(error), error.advice)
         except JournalError as error:
             self._refuse(session, str(error), JOURNAL_REMEDY)
@@ -160,7 +161,9 @@ class Controller(StepRunner):
             inspection.examine(run, breaking)
         try:
             if may_change and put_back.find_sources(run):
-                self._put_data_back(breaking)
+                self._change_early(put_back.put_data_back, breaking)
+            if may_change and early_fence.find_unfenced(run):
+                self._change_early(early_fence.fence_hosts, breaking)
         finally:
             inspection.record_survey(run)
         self._show_survey()
@@ -188,11 +191,11 @@ class Controller(StepRunner):
                 resurvey_if_stale(run, breaking)
             self._approval.require(self.sites)
 
-    def _put_data_back(self, breaking: str) -> None:
+    def _change_early(self, change: EarlyChange, breaking: str) -> None:
         refuse_if_locked(self.run, breaking)
         if (note := untested_version_note(self.run)) and not self._config.option.allow_untested_version:
             raise NotConfirmedError(note, UNTESTED_ADVICE)
-        put_back.put_data_back(self.run, self._config, self._write, breaking)
+        change(self.run, self._config, self._write, breaking)
         with reporting_progress(self.run, self._write, self._status):
             inspection.examine(self.run, breaking)
 

@@ -17,7 +17,7 @@ import pytest
 
 from requorum import bundle, invocation
 from requorum.audit.records import Mode
-from requorum.decisions import FLAGS, Decisions, parse_size
+from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
 from requorum.etcd.snapshot import LATEST
 from requorum.inventory import Inventory, InventoryError, find_duplicates, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
@@ -377,8 +377,11 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
         raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
     if replace or quota:
         _require_repair_steps(replace, quota)
+    differences = tuple(sorted(set(config.option.accept_difference or ())))
+    if unknown := [kind for kind in differences if kind not in DIFFERENCES]:
+        raise DecisionError(f"--accept-difference needs one of {', '.join(DIFFERENCES)}. Found {quoted(unknown[0])}.")
     loss, failover = bool(config.option.accept_loss), bool(config.option.accept_failover)
-    return Decisions(lost, "".join(survivor), loss, replace, quota, failover)
+    return Decisions(lost, "".join(survivor), loss, replace, quota, failover, differences, bool(config.option.fence))
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:

@@ -6,12 +6,10 @@ this is not one of those steps. It deletes nothing, and the run then surveys the
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from requorum import invocation
-from requorum.audit.records import Planned, PlannedStep, StepBegan, StepEnded
+from requorum.diagnosis.assessment.selection import select_history
 from requorum.diagnosis.hazards.blockers import find_blockers
 from requorum.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
@@ -19,20 +17,12 @@ from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.engine.run import Run
 from requorum.facts.process import Process
 from requorum.operations.put_back import put_back
+from requorum.plugin.early_changes import EarlyChangeError, apply_on_hosts, confirm_and_lock
 from requorum.plugin.outcome import RERUN
-from requorum.plugin.output.confirm import FRESH_SECONDS, NotConfirmedError, ask
 from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.screen import Write
-from requorum.procedures import inspection
+from requorum.procedures.registry import means_of
 from requorum.procedures.salvage import is_restoring
-
-_NUMBER, _TITLE, _STAGE = 9, "Put the member's data back", "1 survey"
-
-
-class PutBackError(Exception):
-    """The files could not be put back on some host."""
-
-    advice = f"Do not stop or restart etcd there. Correct the cause. {RERUN}"
 
 
 def find_sources(run: Run) -> dict[str, Process | str]:
@@ -41,34 +31,27 @@ def find_sources(run: Run) -> dict[str, Process | str]:
     if run.mode != "recovery" or run.approved_plan or is_restoring(run):
         return {}
     sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.decisions.accept_loss)}
+    if sources and _has_undecided_clusters(run):  # One that serves may be unrelated, and in the inventory by mistake.
+        sources = {name: source for name, source in sources.items() if not run.reached[name].api.is_healthy}
     if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):
         sources.setdefault(inventory.decisions.survivor, path)
     is_blocked = sources and (runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory))
     return {} if is_blocked else sources
 
 
+def _has_undecided_clusters(run: Run) -> bool:
+    reached = list(run.reached.values())
+    has_several = len({facts.cluster_id for facts in reached} - {None}) > 1
+    return has_several and bool(select_history(run.inventory, reached, means_of(run)).problems)
+
+
 def put_data_back(run: Run, config: pytest.Config, write: Write, breaking: str) -> None:
-    """Confirm, lock the hosts and put the files back. Raises NotConfirmedError, LockedError and PutBackError."""
-    text = _describe(run)
-    write(f"\n{text}", "")
-    ask(run, config, write, text)
-    run.lock_all_hosts()
-    if time.monotonic() - run.surveyed_at > FRESH_SECONDS:
-        inspection.examine(run, breaking)
-        if _describe(run) != text:
-            raise NotConfirmedError("The cluster has changed since you confirmed.", RERUN)
-    sources, errors = find_sources(run), []
-    steps = tuple(PlannedStep(f"put_back[{name}]", _NUMBER, _TITLE, name, _STAGE, "") for name in sources)
-    run.journal.add(Planned(steps))
-    for one in steps:  # A failure on one host is no reason to leave the files of the next one unsaved.
-        run.journal.add(StepBegan(one.step, one.host))
-        with run.running(one.step, one.host):
-            error = run.executor(one.step).attempt(put_back(run.reached[one.host], sources[one.host], run.name))
-        run.journal.add(StepEnded(one.step, one.host, "failed" if error else "passed", error))
-        if error:
-            errors.append(f"The data of {one.host} could not be put back: {error}")
-    if errors:
-        raise PutBackError("\n".join(errors))
+    """Confirm, lock the hosts and put the files back. Raises NotConfirmedError, LockedError and EarlyChangeError."""
+    confirm_and_lock(run, config, write, breaking, _describe)
+    changes = {name: put_back(run.reached[name], source, run.name) for name, source in find_sources(run).items()}
+    if errors := apply_on_hosts(run, "put_back", 9, "Put the member's data back", changes):
+        text = "\n".join(f"The data of {name} could not be put back: {error}" for name, error in errors.items())
+        raise EarlyChangeError(text, f"Do not stop or restart etcd there. Correct the cause. {RERUN}")
     write("", "")
 
 

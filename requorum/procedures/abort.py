@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from requorum.audit.terms import Terms
-from requorum.diagnosis.assessment.hosts import without_given_up
+from requorum.diagnosis.assessment.hosts import without_bootstrapped
 from requorum.diagnosis.rollback import RollbackPlan, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
@@ -25,7 +25,7 @@ class AbortProcedure(Procedure):
         if not self.applies():
             return found
         run = self.run
-        survey = without_given_up(run.inventory, run.survey)
+        survey = without_bootstrapped(run.inventory, run.survey)
         return replace(found, rollback=plan_rollback(run.inventory, survey, run.client_hosts))
 
     def applies(self) -> bool:

@@ -14,7 +14,7 @@ from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
 from requorum.diagnosis.remembered import recall_decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.wording import as_sentence, lines
-from requorum.engine.earlier_runs import outline_earlier_runs
+from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.patroni import add_patroni
 from requorum.engine.run import Run
 from requorum.engine.snapshots.restore_survey import read_users
@@ -95,7 +95,11 @@ def _survey(run: Run) -> tuple[str, ...]:
             run.surveyor = replace(run.surveyor, lost=run.surveyor.lost | {error.host})
     run.adopt_recovery()
     restores, aborts = is_restoring(run), run.mode == "abort"
-    recalled = recall_decisions(run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts)
+    names_member = not set(run.given.lost) <= set(run.survey)
+    used = Decisions.parse(read_earlier_flags(run.folder, run.inventory.host_names) if names_member else ())
+    recalled = recall_decisions(
+        run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts, once_lost=used.lost
+    )
     run.decide(recalled.decisions)
     if undeclared := [error for name, error in blank.items() if not run.inventory.host(name).lost]:
         raise _with_outlook(run, undeclared)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from requorum import bundle
 from requorum.decisions import Decisions
-from requorum.diagnosis.assessment.hosts import GIVEN_UP, REQUESTED
+from requorum.diagnosis.assessment.hosts import DAMAGED_MAY_HAVE_MORE, REQUESTED
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_COMPARED
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
@@ -55,7 +55,7 @@ class ReplaceMembers(Repair):
         details |= {f"ahead {name}": HAS_MORE for name in found.ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
         loss = found.loss
-        if loss and {HAS_MORE, GIVEN_UP} & set(details.values()):
+        if loss and {HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
             loss = lines(
                 "Writes that only the replaced members have are lost. Their data is backed up.",
                 loss.replace(NO_LOSS, ""),

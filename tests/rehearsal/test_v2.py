@@ -213,12 +213,19 @@ def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> N
 """,
     )
     done = run(lab)
-    says = ["FAILED   28", "[v2-backup-differs]", "what the member serves: /app/many/01", "mv -T /backup/etcd-v2-"]
+    says = [
+        "FAILED   28",
+        "[v2-backup-differs]",
+        "what the member serves: /app/many/01",
+        "--accept-difference v2-memory",
+    ]
     assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "Point of no return: the old cluster ends here" not in done.flat
-    [advised] = {line.strip() for line in done.output.splitlines() if line.strip().startswith("mv -T ")}
-    lab.run(SURVIVOR, f"mv /usr/bin/etcdctl.real /usr/bin/etcdctl; {advised}")
-    assert_recovered(lab, run(lab), writes)
+    lab.run(SURVIVOR, "mv /usr/bin/etcdctl.real /usr/bin/etcdctl")
+    done = run(lab, "--accept-difference", "v2-memory")
+    assert_recovered(lab, done, writes)
+    assert "`--accept-difference v2-memory` accepts" in done.flat
+    assert "another" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/after.keys").stdout
 
 
 @pytest.mark.full
@@ -306,17 +313,16 @@ def test_an_approved_plan_decides_when_the_backup_is_made(labs: Labs, tmp_path: 
 
 @pytest.mark.full
 def test_killed_before_the_v2_keys_are_compared_with_the_backup(labs: Labs) -> None:
-    """The rerun compares them and finds a planted difference. Without the backup, it reports the skipped check."""
+    """The rerun compares them and finds a planted difference. Once that is accepted, it is only reported."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
     killed = sabotaged(lab, {"point": f"test_compare_with_backup[{SURVIVOR}.example.com] read 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     lab.run(SURVIVOR, 'sed -i \'s/"value":"value 1"/"value":"another"/\' /backup/etcd-v2-*/copy.keys')
-    says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "move that backup away"]
+    says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "--accept-difference v2"]
     assert_outcome(run(lab), exit=1, outcome="failed", verdict="unfinished", says=says)
-    lab.run(SURVIVOR, "mv /backup/etcd-v2-* /root/")
-    done = run(lab)
-    says = ["3 of 3 members", "contains no copy of its v2 keys from before the forced start"]
+    done = run(lab, "--accept-difference", "v2")
+    says = ["3 of 3 members", "accepts these differences", "/app/many/01: "]
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=says)
     assert_cluster_complete(lab, writes)
     assert_served(lab, {})

@@ -16,8 +16,6 @@ KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().item
 COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
 MAKERS = {"Problem": False, "ask_for_salvage": True}
 """What takes a code and returns a problem, and whether that always has flags."""
-MAX_MANUAL = 6
-"""How many codes still leave a repair to the operator. This number may only fall."""
 
 
 def of_kind(kind: str) -> set[str]:
@@ -57,7 +55,7 @@ def offers() -> set[tuple[str, str]]:
 def test_every_entry_has_a_kind_that_the_page_defines() -> None:
     defined = re.findall(r"^\| ([a-z ]+) \| .+\. \|$", PAGE.read_text(encoding="utf-8").lower(), re.M)
     assert [code for code, kinds in KINDS.items() if not kinds or set(kinds) - set(defined)] == []
-    assert len(of_kind("manual")) <= MAX_MANUAL
+    assert "manual" not in defined
 
 
 def test_a_documented_code_is_either_in_the_source_or_retired(offers: set[tuple[str, str]]) -> None:

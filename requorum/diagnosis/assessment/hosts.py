@@ -30,7 +30,7 @@ REQUESTED = "It was named with `--replace`."
 CRASHES = "etcd crashes on its data."
 START_FAILED = "Starting it has not helped, and no cause outside etcd was found."
 UNREADABLE = "Its data is damaged."
-GIVEN_UP = "Its data is damaged, and may include writes that the members that stay lack."
+DAMAGED_MAY_HAVE_MORE = "Its data is damaged, and may include writes that the members that stay lack."
 BOOTSTRAPPED = "Its data is gone, and it has bootstrapped another cluster."
 OTHER_HISTORY = "Its data belongs to another history."
 
@@ -111,7 +111,7 @@ def as_fenced(survey: Survey, selection: Selection) -> Survey:
     return found
 
 
-def without_given_up(inventory: Inventory, survey: Survey) -> Survey:
+def without_bootstrapped(inventory: Inventory, survey: Survey) -> Survey:
     """Return the survey for an abort, which must not take a discarded history for the result of the forced start.
 
     The markers of earlier releases do not record a bootstrapped cluster.
@@ -182,10 +182,10 @@ def _find_fault(
             return ""
         is_redundant = _is_in_quorum(facts, data, healthy) if healthy else _is_on_disk(facts, data, current, sound)
         flags = inventory.decisions
-        is_given_up = flags.accept_loss and flags.survivor in [
+        is_loss_accepted = flags.accept_loss and flags.survivor in [
             f.name for f in current if has_history(f) and not is_damaged(f)
         ]
-        return UNREADABLE if is_redundant else GIVEN_UP if is_given_up else ""
+        return UNREADABLE if is_redundant else DAMAGED_MAY_HAVE_MORE if is_loss_accepted else ""
     # If peers contradict the newest data, it is they who may be wrong.
     if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):
         return CRASHES

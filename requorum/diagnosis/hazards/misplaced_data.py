@@ -17,6 +17,7 @@ from requorum.diagnosis.verdict.unreachable import (
 from requorum.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.machine import COPY_PREFIX
 from requorum.facts.nearby_data import SECONDS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
@@ -48,6 +49,12 @@ def chosen_copy(inventory: Inventory, survey: Survey) -> str:
     if any(facts.api.is_healthy for facts in reached):
         return ""
     return next((path for name, path, _ in _own_copies(reached) if name == inventory.decisions.survivor), "")
+
+
+def has_unverified_copy(facts: HostFacts) -> bool:
+    """Return whether a member's data is a copy that was put back and has received nothing since. It may be an old one."""
+    last = facts.data.last if facts.data else None
+    return last is not None and any(one.startswith(f"{COPY_PREFIX}{last[1]}-") for one in facts.machine.data_entries)
 
 
 def with_chosen_copy(inventory: Inventory, survey: Survey) -> Survey | None:

@@ -27,7 +27,7 @@ def is_other_etcd(facts: HostFacts, process: Process) -> bool:
     if not process.only_open:
         return False
     if process.data_dir:  # Another container may have its own directory at the same path.
-        return not has_own_name and all(file.is_hidden for file in process.only_open)
+        return not has_own_name and all(file.is_hidden or file.is_deleted for file in process.only_open)
     if _data_directory(process) in ("", conf.data_dir):
         return False
     if process.config_file:

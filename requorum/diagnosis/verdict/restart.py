@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.addresses import without_moved
+from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
 from requorum.diagnosis.preflight.start_failures import check_certificates, down_reasons, in_start_order
 from requorum.diagnosis.preflight.stopped import (
     check_running,
@@ -80,7 +81,8 @@ def plan_restart(outage: Outage) -> Restart | None:
     survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == inventory.etcd.survivor))
     ahead = _find_later_commits(hosts, keeping)
     problems += [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
-    loss = lines(*(f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items())) or NO_LOSS
+    loss = lines(*(f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()))
+    loss = lines(loss, _describe_copies(in_order, outage.quorum)) or NO_LOSS
     to_start = tuple(facts.name for facts in stopped)
     return Restart(survivor.name, members, to_start, others, joiners, removals, problems, tuple(ahead), loss)
 
@@ -141,6 +143,17 @@ def can_leave_unreachable(quorum: Quorum) -> bool:
     starts = stopped_members(quorum) or any(map(recorded_start, quorum.hosts.reached))
     changes_list = quorum.to_remove or quorum.joiners
     return bool(starts) and not changes_list and _are_down(quorum.having(MemberState.UNKNOWN), quorum.hosts.survey)
+
+
+def _describe_copies(members: list[HostFacts], quorum: int) -> str:
+    """Return the possible loss if these members are a majority only with copies that were put back."""
+    copies = [facts.name for facts in members if has_unverified_copy(facts)]
+    if len(members) - len(copies) >= quorum:
+        return ""
+    return lines(
+        f"Unknown. The data of {', '.join(copies)} was put back from a copy, which may be old.",
+        "Later writes that no other member has are lost.",
+    )
 
 
 def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:

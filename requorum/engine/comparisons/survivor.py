@@ -7,7 +7,10 @@ import shlex
 from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar
 
+from requorum import invocation
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.wording import command as command_line
 from requorum.engine.bump import has_v2_data
 from requorum.engine.comparisons.hashes import DatabaseFile, count_keys, has_same_hash, page_bounds
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
@@ -27,12 +30,17 @@ from requorum.remote import RemoteError, harmless
 Result = TypeVar("Result")
 
 
-def inspect_copy_advice() -> str:
+def accept_advice(kind: str) -> str:
+    """Return the command that continues although a comparison has failed, as a line of its own."""
+    return command_line(invocation.command("recovery", adding=Decisions(differences=(kind,))))
+
+
+def inspect_copy_advice(kind: str = "v3") -> str:
     """Return what to do if the survivor differs from its backup, or the backup cannot be read."""
     return (
         "Inspect the backup in the survivor's backup directory: etcd-data-* for v3 keys, etcd-v2-* for v2 keys.\n"
-        "To continue without this comparison, move that backup away and rerun.\n"
-        "The report then says that the data was not compared."
+        "To keep the survivor's keys as they are, run the following. The backup stays, and the report notes this.\n"
+        + accept_advice(kind)
     )
 
 
@@ -60,14 +68,30 @@ def compare_with_database(cluster: Cluster, database: str, at: int = 0) -> tuple
 
     `at` is the survivor's revision that corresponds to the database's newest one, if they differ.
     """
-    differing, skipped = _compare(cluster, database, at)
-    return difference_problems(cluster.survivor.name, database, differing), skipped
+    kind = "bump" if at else "v3"
+    try:
+        differing, skipped = _compare(cluster, database, at)
+    except (DataError, OSError) as error:
+        if kind in cluster.run.inventory.decisions.differences:
+            return [], f"{database} cannot be read, which `--accept-difference {kind}` accepts: {error}"
+        raise UnexpectedOutputError(
+            cluster.survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice(kind)
+        ) from None
+    problems, accepted = judge_differences(cluster, kind, database, differing)
+    return problems, " ".join(filter(None, (accepted, skipped)))
 
 
-def difference_problems(host: str, copy: str, differences: Sequence[str]) -> list[Problem]:
-    """Return one problem that lists the differences between the survivor and a backup; none if there are none."""
+def judge_differences(cluster: Cluster, kind: str, copy: str, differences: Sequence[str]) -> tuple[list[Problem], str]:
+    """Return the differences between the survivor and a backup as a problem or, if they are accepted, as a note."""
+    if not differences:
+        return [], ""
+    accept = Decisions(differences=(kind,))
+    if kind in cluster.run.inventory.decisions.differences:
+        return [], f"`{accept}` accepts these differences from {copy}: {'; '.join(differences)}."
     summary = "\n".join([f"The survivor's keys differ from the backup {copy}:", *differences])
-    return [Problem("survivor-differs-from-backup", host, summary, inspect_copy_advice())] if differences else []
+    return [
+        Problem("survivor-differs-from-backup", cluster.survivor.name, summary, inspect_copy_advice(kind), accept)
+    ], ""
 
 
 def not_compared_note(reason: str) -> str:
@@ -108,10 +132,6 @@ def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
             differing, left_out = retry_once(lambda: comparison.describe(at or db.revision))
             if left_out is not None and count not in (None, store.key_count):
                 differing.append(f"{count} keys instead of {store.key_count}, before the revision was compacted")
-    except (DataError, OSError) as error:
-        raise UnexpectedOutputError(
-            survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice()
-        ) from None
     except UnexpectedOutputError as error:
         if not survivor.is_healthy():
             raise

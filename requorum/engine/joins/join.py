@@ -14,6 +14,7 @@ from requorum.audit.journal import JournalError
 from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
 from requorum.diagnosis.preflight.hosts import LEAVE_OUT
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.wording import lines, restore_command
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -39,6 +40,7 @@ class Learner:
 
     def __init__(self, cluster: Cluster, etcd: EtcdMember) -> None:
         self._cluster, self._etcd = cluster, etcd
+        self._has_other_data = False
         self._revision = 0
         """The survivor's revision after a test write, which the learner has to reach; 0 before that write."""
 
@@ -48,6 +50,12 @@ class Learner:
         if not reason:
             return []
         remedy = f"{self._etcd.log_advice}\nFix the cause and rerun.\n{LEAVE_OUT}"
+        if self._has_other_data:
+            remedy = lines(
+                "Rerun to join this host again. If it differs again, the survivor's WAL does not reproduce its database.",
+                "Then stop the clients, run `requorum backup`, and rebuild every member from that backup:",
+                restore_command("BACKUP"),
+            )
         return [Problem("learner-not-ready", self._etcd.name, reason, remedy)]
 
     def find_promoter(self) -> HostFacts:
@@ -63,6 +71,7 @@ class Learner:
         return next((facts for facts in run.reached.values() if urls & set(facts.conf.peer_urls)), survivor.surveyed)
 
     def _obstacle(self) -> str:
+        self._has_other_data = False
         survivor, conf = self._cluster.survivor, self._etcd.surveyed.conf
         listed = survivor.members.of(conf.peer_urls)
         if listed is None:
@@ -97,6 +106,7 @@ class Learner:
             return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
         count, expected = self._count_keys(self._etcd), self._count_keys(survivor)
         if count != expected:
+            self._has_other_data = True
             return f"The learner has {count} keys at revision {self._revision}. The survivor has {expected}."
         return ""
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum import invocation
 from requorum.diagnosis.keep_stopped import keep_stopped_command, stays_stopped
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -36,8 +37,11 @@ from tests.unit.builders import (
 )
 from tests.unit.diagnosis.messages import advice, codes, commands, with_starts
 
-DISABLE = "systemctl disable --now etcd"
 FIVE_LISTED = members(*FIVE)
+
+
+def fence_command() -> str:
+    return invocation.command("recovery") + " --fence"
 
 
 def bootstrapped(n: int, state: str = STARTING) -> HostFacts:
@@ -54,7 +58,7 @@ def test_emptied_voter_is_stopped_first_and_the_newest_wal_starts_first(host: Ho
     found, planned = diagnose(inventory(), read), diagnose(inventory(), with_starts(read))
     assert (found.verdict, found.may_continue) == (Verdict.RESTARTABLE, False)
     assert codes(found) == [("emptied-voter-not-stopped", name(2)), ("members-stopped", "")]
-    assert commands(found)[0] == (name(2), DISABLE)
+    assert commands(found)[0] == (name(2), fence_command())
     assert found.advice[0].startswith(f"{name(2)}: Before you start any other member")
     assert (planned.acts, planned.others, planned.to_start) == (True, names(2), names(1, 0))
 
@@ -71,7 +75,7 @@ def test_two_emptied_voters_of_five_are_stopped_first() -> None:
     read = survey(*with_data, bootstrapped(3), emptied(4))
     found, planned = diagnose(inventory(5), read), diagnose(inventory(5), with_starts(read))
     assert found.verdict is Verdict.RESTARTABLE
-    assert commands(found)[:2] == [(name(3), DISABLE), (name(4), DISABLE)]
+    assert commands(found)[:2] == [(name(3), fence_command()), (name(4), fence_command())]
     assert planned.to_start == names(1, 2, 0)
 
 
@@ -79,7 +83,7 @@ def test_two_emptied_voters_of_five_are_stopped_first() -> None:
 def test_emptied_voter_is_stopped_before_a_host_is_brought_up_or_repaired(other: HostFacts | UnreachableHost) -> None:
     found = diagnose(inventory(), survey(stopped(0), other, bootstrapped(2)))
     assert found.verdict is Verdict.UNPROVEN
-    assert commands(found)[0] == (name(2), DISABLE)
+    assert commands(found)[0] == (name(2), fence_command())
     assert name(1) in found.advice[1]
 
 
@@ -172,15 +176,15 @@ def old_quorum(*numbers: int) -> list[HostFacts]:
     return [facts(n, api=healthy_api(n, FIVE_LISTED, leader=numbers[0])) for n in numbers]
 
 
-def test_stale_members_are_stopped_by_hand_if_the_run_refuses_before_fencing_them() -> None:
+def test_stale_members_can_be_fenced_if_the_run_refuses() -> None:
     """Members 0, 4 and the unreachable 1 are the cluster. Hosts 2 and 3 still run removed members."""
     listed = members(0, 1, 4)
     survivor = replace(healthy(0, listed), forced_by=recovery_marker())
     hosts = survey(survivor, unreachable(1), *old_quorum(2, 3), healthy(4, listed))
     found = diagnose(inventory(5), hosts)
     assert (found.verdict, found.may_continue) == (Verdict.DEGRADED, False)
-    assert commands(found)[:2] == [(name(2), DISABLE), (name(3), DISABLE)]
-    assert "Before anything else" in found.advice[0]
+    assert commands(found)[:2] == [(name(2), fence_command()), (name(3), fence_command())]
+    assert "have this host fenced" in found.advice[0]
     assert name(1) in found.advice[2]
     declared = diagnose(inventory(5, lost=[1]), hosts)
     assert (declared.acts, declared.advice, declared.stale_members) == (True, (), (name(2), name(3)))
@@ -208,4 +212,4 @@ def test_stale_members_are_stopped_before_current_members_are_started() -> None:
         inventory(5), survey(survivor, stopped(1, data(1, listed)), *[leaderless(2)], unreachable(3), unreachable(4))
     )
     assert found.verdict is Verdict.RESTARTABLE
-    assert commands(found)[0] == (name(2), DISABLE)
+    assert commands(found)[0] == (name(2), fence_command())

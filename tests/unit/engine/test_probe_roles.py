@@ -175,7 +175,7 @@ def test_survivor_does_not_restart_while_an_emptied_host_is_running() -> None:
     rollback_plan = plan_rollback(inventory(3), survey(alone, replace(emptied(1), unit=pod_unit()), unreachable(2)))
     (problem,) = [one for one in rollback_plan.problems if one.code == "abort-empty-host-can-start"]
     assert problem.host == name(1)
-    assert "mkdir -p " in problem.remedy
+    assert problem.remedy.endswith(" --fence")
     parked = replace(emptied(1), unit=pod_unit(PARKED))
     unread = replace(leaderless(1), data=None, unit=pod_unit())
     for others in ((parked, unreachable(2)), (unread, unreachable(2)), (answering(1), answering(2))):

@@ -95,7 +95,7 @@ def test_no_verification_is_needed_otherwise(tmp_path: Path) -> None:
 def cluster(directory: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluster:
     """Return a cluster whose backups are in `directory`."""
     survivor = SimpleNamespace(name=name(0), surveyed=leaderless(0) if verdict is Verdict.LOST else FORCED)
-    run = SimpleNamespace(remotes={name(0): LocalShell()})
+    run = SimpleNamespace(inventory=inventory(), remotes={name(0): LocalShell()})
     paths = BackupPaths(PurePosixPath(directory), RECOVERY, None)
     found = SimpleNamespace(survivor=survivor, run=run, backup=paths, diagnosis=SimpleNamespace(verdict=verdict))
     return cast("Cluster", found)

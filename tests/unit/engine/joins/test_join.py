@@ -76,6 +76,7 @@ def lacks(joiner: Etcd, *, votes: bool = False, mode: str = "recovery") -> str:
     fixture = cluster(Etcd(0, votes=votes), joiner, mode)
     problems = Learner(fixture, fixture.member(name(1))).check_ready()
     assert {(problem.code, problem.host) for problem in problems} <= {("learner-not-ready", name(1))}
+    assert all(("--restore BACKUP" in one.remedy) == ("keys at revision" in one.summary) for one in problems)
     return "".join(problem.summary for problem in problems)
 
 
