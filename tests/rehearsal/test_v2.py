@@ -319,6 +319,8 @@ def test_killed_before_the_v2_keys_are_compared_with_the_backup(labs: Labs) -> N
     killed = sabotaged(lab, {"point": f"test_compare_with_backup[{SURVIVOR}.example.com] read 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     lab.run(SURVIVOR, 'sed -i \'s/"value":"value 1"/"value":"another"/\' /backup/etcd-v2-*/copy.keys')
+    update = "sed -i '/ [.].copy.keys$/d' SHA256SUMS && sha256sum ./copy.keys >> SHA256SUMS"  # The rerun fetches it.
+    lab.run(SURVIVOR, f'for file in /backup/etcd-v2-*/copy.keys; do cd "${{file%/*}}" && {update}; done')
     says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "--accept-difference v2"]
     assert_outcome(run(lab), exit=1, outcome="failed", verdict="unfinished", says=says)
     done = run(lab, "--accept-difference", "v2")
