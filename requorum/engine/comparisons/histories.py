@@ -77,7 +77,10 @@ class HistoryComparison:
                 doubt = f"{survivor.name} has compacted revision {theirs.revision}, so its later writes count too."
         if not has_common_key:  # It has not deleted the survivor's keys, but has never had them.
             differing = differing & theirs.values.keys() or differing
-        first = heapq.nsmallest(_KEYS_SHOWN, differing, key=lambda key: (key not in theirs.values, key))
+        # Keys that only the other history has come first. Any other difference may be a write of the survivor.
+        first = heapq.nsmallest(
+            _KEYS_SHOWN, differing, key=lambda key: (key not in theirs.values, key in now.values, key)
+        )
         names = tuple(repr(key[:_NAME_BYTES])[2:-1] for key in first)
         return Shortfall(len(differing), names, doubt or self._other_data(survivor, other), has_common_key)
 

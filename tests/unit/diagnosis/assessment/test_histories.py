@@ -124,11 +124,12 @@ def test_serving_ancestor_needs_only_the_survivor(decide: Decide) -> None:
     [
         (stopped(1), {41: OLD | {b"a": b"other"}}, "differs in a."),
         (stopped(1), {41: {b"b": b"1"}}, "differs in a."),
+        (stopped(1), {41: OLD | {b"z": b"1"}}, "differs in z, a."),  # Only the survivor has changed `a`.
         (stopped(1), {41: SURVIVOR[41] | {b"x\n\x1b": b"1"}}, r"differs in x\n\x1b."),
         (stopped(1), {39: OLD}, "has compacted revision 39"),
         (stopped(1, unreadable("torn")), {}, "could not be compared: torn."),
     ],
-    ids=["update", "deletion", "new key", "compacted", "unreadable"],
+    ids=["update", "deletion", "both wrote", "new key", "compacted", "unreadable"],
 )
 def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states: States, says: str) -> None:
     for found in (decide(other, states), decide(other, states, 0), decide(other, states, accept=True)):
