@@ -7,10 +7,10 @@ from typing import Protocol, runtime_checkable
 
 from requorum.changes.base import BACKUP_GLOB, Change, Shell, quote
 from requorum.changes.sandbox import STOP
-from requorum.facts.config_files import location
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.deployment.config_files import location
+from requorum.facts.deployment.runtime import LOG, TOOL
 from requorum.facts.host import HostFacts
-from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.runtime import LOG, TOOL
 from requorum.progress import seconds_for
 from requorum.remote.recording import harmless
 

@@ -15,7 +15,7 @@ from typing import Protocol
 
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_STEM
+from requorum.facts.machine.system import BACKUP_STEM
 from requorum.facts.shell import CTL
 from requorum.parsing.etcd_log import readable_log
 from requorum.remote.recording import filtered, recorded_errors

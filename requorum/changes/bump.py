@@ -17,12 +17,12 @@ from requorum.changes.base import Change, ChangeFailedError, Shell, quote
 from requorum.changes.restore import at_stage, finish_staging
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.database import read_database
+from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.marker import DatabaseBump
-from requorum.facts.process import IS_RUNNING
 from requorum.facts.restore import Stage
-from requorum.facts.runtime import TOOL
+from requorum.facts.state.database import read_database
 from requorum.remote import Remote
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.watch import with_watch

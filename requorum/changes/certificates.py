@@ -10,9 +10,9 @@ import hashlib
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import LABELLED, UNFINISHED, Change, new_file, quote
-from requorum.facts import ca
-from requorum.facts.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
 from requorum.facts.host import HostFacts
+from requorum.facts.pki import ca
+from requorum.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
 
 ISSUED = rf"""
 issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from requorum.changes.base import Change
 from requorum.changes.files import atomic_write
 from requorum.etcd.config.env_file import FORCE_LINES, OWN_FORCE_LINE, PATH, SUSPENDED
+from requorum.facts.deployment.runtime import FORCE_SHELL
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import FORCE_SHELL
 
 
 def force_only_once(host: str) -> str:

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import BACKUP_GLOB, LABELLED, Change, quote
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_PREFIX
-from requorum.facts.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.machine.system import BACKUP_PREFIX
 from requorum.facts.shell import NEEDED
 
 MOVE_FUNCTIONS = f"""{NEEDED}

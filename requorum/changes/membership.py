@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from requorum.changes.base import Change, quote
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
-from requorum.facts.names import NAMES
+from requorum.facts.network.names import NAMES
+from requorum.facts.state.api import Member
 
 
 @dataclass(frozen=True)

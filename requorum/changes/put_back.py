@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from requorum.changes.base import LABELLED, Change, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
-from requorum.facts.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING
 
 _INSTALL = f"""
 copy() {{  # copy the files $2... into the staged directory $1

@@ -11,8 +11,8 @@ from requorum.changes.restore import define_restore
 from requorum.changes.snapshot_trial import NOT_RESTORED
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog
+from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import TOOL
 from requorum.remote.watch import WATCH
 
 DIRECTORY = "etcd-scratch-replay"

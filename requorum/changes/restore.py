@@ -12,10 +12,10 @@ from requorum.changes.base import LABELLED, Change, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
-from requorum.facts.api import Api, Member, MemberList, Status
 from requorum.facts.host import HostFacts
-from requorum.facts.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.restore import Stage
+from requorum.facts.state.api import Api, Member, MemberList, Status
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""

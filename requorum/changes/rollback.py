@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change, atomic_copy, quote
-from requorum.facts.config_files import beside, location
+from requorum.facts.deployment.config_files import beside, location
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import COMMITTED, RAN
-from requorum.facts.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.machine.system import COMMITTED, RAN
 
 _WRITTEN_SINCE = f"""
 written_since() {{  # list the segments in $1 that etcd has written to since a record was appended; originals are in $2

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.changes.base import quote
-from requorum.facts.runtime import ETCD, FIND
+from requorum.facts.deployment.runtime import ETCD, FIND
 
 SECONDS = 60
 """How long a sandbox etcd may run, apart from the time to load its database."""

@@ -10,10 +10,10 @@ from requorum.changes.config import force_only_once
 from requorum.changes.image_pulls import WITHOUT_PULLS
 from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
-from requorum.facts.api import Api, Member, MemberList, Status
+from requorum.facts.deployment.runtime import SERVICE, RuntimeFacts
 from requorum.facts.host import HostFacts
-from requorum.facts.process import IS_RUNNING, Process
-from requorum.facts.runtime import SERVICE, RuntimeFacts
+from requorum.facts.machine.process import IS_RUNNING, Process
+from requorum.facts.state.api import Api, Member, MemberList, Status
 
 _KILL_SECONDS = 40
 """How long a killed process may take to exit; its disk may be slow."""

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change, quote
 from requorum.changes.files import EditFile, WriteFile
-from requorum.facts import config_files
 from requorum.facts.client_host import Facts
+from requorum.facts.deployment import config_files
 from requorum.facts.host import HostFacts
 from requorum.parsing.file_secrets import redact_file
 

@@ -8,9 +8,9 @@ from requorum.changes.base import quote
 from requorum.changes.restore import define_restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Db
+from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
-from requorum.facts.key_pages import PAGES
-from requorum.facts.runtime import TOOL
+from requorum.facts.state.key_pages import PAGES
 from requorum.remote.watch import WATCH
 
 _PEER = "http://127.0.0.1:2380"

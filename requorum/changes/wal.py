@@ -11,10 +11,10 @@ from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, qu
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
-from requorum.facts.machine import COMMITTED, RAN
-from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import TOOL
-from requorum.facts.wal_files import SHA256
+from requorum.facts.deployment.runtime import TOOL
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.machine.system import COMMITTED, RAN
+from requorum.facts.state.wal_files import SHA256
 from requorum.remote import Remote
 from requorum.remote.recording import recorded_errors
 from requorum.remote.watch import with_watch

@@ -25,10 +25,10 @@ from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move, listens_at
-from requorum.facts.api import Api, Member
-from requorum.facts.certificates import PAIRS, is_address
 from requorum.facts.host import HostFacts
+from requorum.facts.network.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move, listens_at
+from requorum.facts.pki.certificates import PAIRS, is_address
+from requorum.facts.state.api import Api, Member
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
 

@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.api import Member, MemberList
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState, EndpointConfig
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem

@@ -9,10 +9,12 @@ from requorum.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.diagnosis.preflight.hosts import check_joinable
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.etcd.versions import capabilities
-from requorum.facts import certificate_requests, manifest, marker
-from requorum.facts.api import Member
+from requorum.facts import marker
 from requorum.facts.client_host import AnyFacts
+from requorum.facts.containers import manifest
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.pki import certificate_requests
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 

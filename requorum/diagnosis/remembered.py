@@ -21,9 +21,9 @@ from requorum.diagnosis.verdict.unreachable import (
     reached_hosts,
 )
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Decided, HostSeen, Marker
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import resolve_decisions
 

@@ -23,7 +23,7 @@ from requorum.diagnosis.verdict.unstarted import unstarted_members
 from requorum.diagnosis.wording import resume_command, set_lost
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine import ASIDE_PREFIX
+from requorum.facts.machine.system import ASIDE_PREFIX
 from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker, Restore, id_of, line_of, urls_of
 from requorum.facts.restore import stage_of, started_hosts
 from requorum.inventory import Inventory

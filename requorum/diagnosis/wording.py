@@ -11,9 +11,9 @@ from requorum.decisions import Decisions
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.snapshot import LATEST
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 
 RERUN = "Then rerun."

@@ -1,1 +1,1 @@
-"""Per noun a command and a pure parser. No I/O here: `requorum.survey` runs the commands."""
+"""One command and one pure parser for each fact. `requorum.engine.survey` runs the commands."""

@@ -10,24 +10,29 @@ from typing import Literal, final
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.versions import capabilities
-from requorum.facts import api as members
-from requorum.facts import ca, certificate_requests, certificates, machine, marker, preamble, process, service, v2_api
-from requorum.facts.activity import Activity, State
-from requorum.facts.addresses import Move
-from requorum.facts.advisor import RuntimeAdvisor
-from requorum.facts.agreement import Agreement
-from requorum.facts.api import Api, Member
-from requorum.facts.ca import NO_CA, Ca
-from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
-from requorum.facts.certificates import Certificates
+from requorum.facts import marker
 from requorum.facts.clients import ClientState
-from requorum.facts.machine import Machine
+from requorum.facts.deployment import preamble
+from requorum.facts.machine import process, service
+from requorum.facts.machine import system as machine
+from requorum.facts.machine.activity import Activity, State
+from requorum.facts.machine.advisor import RuntimeAdvisor
+from requorum.facts.machine.nearby_data import NearbyData
+from requorum.facts.machine.process import Process
+from requorum.facts.machine.service import Unit
+from requorum.facts.machine.system import Machine
 from requorum.facts.marker import Baseline, Marker, Restore
-from requorum.facts.nearby_data import NearbyData
-from requorum.facts.peers import Link
-from requorum.facts.process import Process
-from requorum.facts.service import Unit
-from requorum.facts.v2_api import NOT_QUERIED, V2
+from requorum.facts.network.addresses import Move
+from requorum.facts.network.peers import Link
+from requorum.facts.pki import ca, certificate_requests, certificates
+from requorum.facts.pki.ca import NO_CA, Ca
+from requorum.facts.pki.certificate_requests import NO_REQUESTS, CertificateRequests
+from requorum.facts.pki.certificates import Certificates
+from requorum.facts.state import api as members
+from requorum.facts.state import v2_api
+from requorum.facts.state.agreement import Agreement
+from requorum.facts.state.api import Api, Member
+from requorum.facts.state.v2_api import NOT_QUERIED, V2
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import filtered, harmless
@@ -158,7 +163,7 @@ class HostFacts:
 
     @property
     def variables(self) -> dict[str, str]:
-        """The shell variables that commands on this host need. See `facts.preamble`."""
+        """The shell variables that commands on this host need. See `facts.deployment.preamble`."""
         conf = self.move.applied_to(self.conf) if self.move else self.conf
         return preamble.variables(conf, self.unit.runtime.unit, self.bin_dir, self.neighbours)
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from enum import Enum
 
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_PREFIX
+from requorum.facts.machine.system import BACKUP_PREFIX
 
 STAGING_PREFIX = f"{BACKUP_PREFIX}restore-"
 """Followed by a recovery ID, a dot and the stage. It is a stored format."""

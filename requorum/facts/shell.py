@@ -1,9 +1,9 @@
-"""Bash snippets that several commands share. They run on the host, with the variables of `facts.preamble`."""
+"""Bash snippets that several commands share. They run on the host, with the variables of `facts.deployment.preamble`."""
 
 from __future__ import annotations
 
-from requorum.facts.names import NAMES
-from requorum.facts.runtime import TOOL
+from requorum.facts.deployment.runtime import TOOL
+from requorum.facts.network.names import NAMES
 
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""

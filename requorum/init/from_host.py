@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from requorum.facts.certificates import is_address
+from requorum.facts.pki.certificates import is_address
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import MemberListError
 from requorum.init.members import Membership, Peer, find_members, read_facts, unreadable_error

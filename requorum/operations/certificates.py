@@ -16,8 +16,8 @@ from requorum.changes.certificates import (
 from requorum.changes.files import WriteFile
 from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.diagnosis.preflight.renewal import kinds_sharing_files
-from requorum.facts.certificate_requests import FOLDER
 from requorum.facts.host import HostFacts
+from requorum.facts.pki.certificate_requests import FOLDER
 
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:

@@ -20,9 +20,9 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.replayed import ExpectedState
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import capabilities
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine import ASIDE_PREFIX
+from requorum.facts.machine.system import ASIDE_PREFIX
+from requorum.facts.state.api import Member
 from requorum.operations.backup import BackupPaths
 from requorum.runtimes.registry import runtime_of
 

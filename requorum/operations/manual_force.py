@@ -9,7 +9,7 @@ from requorum.changes.settings import EditSettings, ReloadSettings, UnsetManager
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.service import MANAGER
+from requorum.facts.machine.service import MANAGER
 
 
 def is_in_manifest(facts: HostFacts) -> bool:

@@ -15,10 +15,10 @@ from requorum.diagnosis.verdict.lineage import dropped_by_force
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts import marker
-from requorum.facts.api import Member
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline, Marker, id_of, line_of
+from requorum.facts.state.api import Member
 
 
 def marker_for(

@@ -15,8 +15,8 @@ from requorum.changes.membership import (
 )
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.etcd.versions import capabilities, numbers_of
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member
 from requorum.parsing.urls import THIS_MACHINE, host_of
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from requorum.changes.base import Change
 from requorum.changes.put_back import PutBackCopy, PutBackOpenFiles
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_PREFIX, COPY_PREFIX
-from requorum.facts.process import Process
+from requorum.facts.machine.process import Process
+from requorum.facts.machine.system import BACKUP_PREFIX, COPY_PREFIX
 from requorum.operations.etcd import stop
 
 

@@ -17,10 +17,10 @@ from requorum.changes.restore import (
 )
 from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
 from requorum.etcd.snapshot import Snapshot, upload_path
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.facts.restore import has_restored_data, stage_of, staging_directory
+from requorum.facts.state.api import Member
 from requorum.operations import etcd, marker
 from requorum.runtimes.registry import runtime_of
 

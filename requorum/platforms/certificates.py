@@ -9,7 +9,7 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from requorum.facts.certificates import names_in
+from requorum.facts.pki.certificates import names_in
 
 
 def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:

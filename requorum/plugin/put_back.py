@@ -15,7 +15,7 @@ from requorum.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.engine.run import Run
-from requorum.facts.process import Process
+from requorum.facts.machine.process import Process
 from requorum.operations.put_back import put_back
 from requorum.plugin.early_changes import EarlyChangeError, apply_on_hosts, confirm_and_lock
 from requorum.plugin.outcome import RERUN

@@ -17,8 +17,8 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.members import may_join
 from requorum.diagnosis.verdict.restart import NO_LOSS
 from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
-from requorum.facts.certificates import PAIRS
 from requorum.facts.host import HostFacts
+from requorum.facts.pki.certificates import PAIRS
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.consequences import about

@@ -11,10 +11,10 @@ from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts import config_files
+from requorum.facts.deployment import config_files
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.service import MANAGER
 from requorum.facts.marker import UNFORCE_REPAIR
-from requorum.facts.service import MANAGER
 from requorum.operations import manual_force
 from requorum.problems import Problem
 from requorum.procedures.certificates import unresponsive_members

@@ -11,9 +11,9 @@ from requorum.changes.backup import snapshot_cleanup
 from requorum.changes.restart import KillHung
 from requorum.etcd.config.env_file import FORCE_LINES, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
-from requorum.facts.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
+from requorum.facts.deployment.runtime import MANIFEST
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import MANIFEST
+from requorum.facts.machine.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
 from requorum.problems import Problem
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 

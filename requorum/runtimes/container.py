@@ -17,8 +17,8 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
-from requorum.facts.advisor import ProgramAdvice
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.advisor import ProgramAdvice
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from requorum.changes.base import Change, quote
-from requorum.facts.containers import START_ALONE
-from requorum.facts.image_files import IMAGE_FILES
-from requorum.facts.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
+from requorum.facts.containers.docker import START_ALONE
+from requorum.facts.deployment.image_files import IMAGE_FILES
+from requorum.facts.deployment.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
 from requorum.runtimes.docker_daemon import IS_DORMANT
 
 _NAMES = ("etcd", "etcdctl")

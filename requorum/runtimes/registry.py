@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.facts import service
+from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import RuntimeFacts
-from requorum.facts.service import Unit
+from requorum.facts.machine import service
+from requorum.facts.machine.service import Unit
 from requorum.runtimes.base import Runtime
 from requorum.runtimes.compose.runtime import Compose
 from requorum.runtimes.container import Container
@@ -36,5 +36,5 @@ def runtime_of(facts: HostFacts) -> Runtime:
 
 
 def parse_unit(output: str) -> Unit:
-    """Parse the output of `requorum.facts.service.COMMAND` and attach the runtime. Raises ValueError."""
+    """Parse the output of `requorum.facts.machine.service.COMMAND` and attach the runtime. Raises ValueError."""
     return service.parse(output, runtime_for)

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from requorum.changes import Change
 from requorum.changes.service import StartEtcd
-from requorum.facts.advisor import ProgramAdvice
+from requorum.facts.deployment.runtime import CONTAINER, MANIFEST
 from requorum.facts.host import HostFacts
-from requorum.facts.process import Process
-from requorum.facts.runtime import CONTAINER, MANIFEST
+from requorum.facts.machine.advisor import ProgramAdvice
+from requorum.facts.machine.process import Process
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes import transient_force

@@ -13,8 +13,8 @@ from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
 from requorum.facts.host import HostFacts
-from requorum.facts.process import Process
-from requorum.facts.service import NOT_AT_BOOT
+from requorum.facts.machine.process import Process
+from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.problems import Problem
 from requorum.runtimes.base import START_BY_RECOVERY, Runtime, kill_if_hung
 

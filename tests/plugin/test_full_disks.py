@@ -14,7 +14,7 @@ from requorum.api import postcondition, precondition
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import PhaseEnded
 from requorum.engine.run import Run
-from requorum.facts import disk
+from requorum.facts.machine import disk
 from requorum.inventory import load
 from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.failure import StepFailedError

@@ -11,9 +11,10 @@ import pytest
 from lab import Lab, compose, images, layouts
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts import compose_settings, compose_state, config_files
-from requorum.facts.config_files import Files
-from requorum.facts.discovery_errors import UnreadFileError
+from requorum.facts.containers import compose_state
+from requorum.facts.deployment import compose_settings, config_files
+from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.discovery_errors import UnreadFileError
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import back_up

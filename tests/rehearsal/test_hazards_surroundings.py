@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, pki
-from requorum.facts import marker, service
+from requorum.facts import marker
+from requorum.facts.machine import service
 from tests.rehearsal.hazards import (
     LOST,
     assert_preconditions_pass,

@@ -11,7 +11,7 @@ import pytest
 from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
-from requorum.facts.service import FORCE_ENVIRONMENT
+from requorum.facts.machine.service import FORCE_ENVIRONMENT
 from tests.rehearsal.hazards import assert_never_forced, force_without_election, refused, wait_state
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.meetings import run_with_pause

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 
 from lab import Lab, wait
 from lab.writer import Write, Writer
-from requorum.facts.certificates import names_in
+from requorum.facts.pki.certificates import names_in
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import reissue_certificates, stop
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create

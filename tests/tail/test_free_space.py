@@ -10,7 +10,7 @@ import pytest
 from requorum.changes.space import Compact, Defragment
 from requorum.engine.survey.usage import SIZES_COMMAND, parse_sizes
 from requorum.etcd.storage.usage import estimate_usage
-from requorum.facts.key_pages import encode_bounds
+from requorum.facts.state.key_pages import encode_bounds
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_hash_of_keys import put
 

@@ -17,7 +17,7 @@ from requorum.engine.comparisons.snapshot import Findings, compare_members
 from requorum.engine.snapshots.file import read_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities
-from requorum.facts import key_pages
+from requorum.facts.state import key_pages
 from requorum.remote import Remote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 from tests.unit.local_shell import Said

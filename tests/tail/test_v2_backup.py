@@ -10,7 +10,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.etcd.storage import v2_keys
-from requorum.facts.v2_api import V2
+from requorum.facts.state.v2_api import V2
 from requorum.operations.backup import BackupPaths, back_up_v2
 from tests.tail.tail_cluster import Cluster, Etcd, b64
 from tests.tail.tail_host import LocalHost, facts_of, read

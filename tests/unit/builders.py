@@ -15,13 +15,13 @@ from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
-from requorum.facts.api import Api, Member, MemberList, Status
-from requorum.facts.certificates import Certificates
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine import Machine
+from requorum.facts.machine.process import Process
+from requorum.facts.machine.service import FENCE, FORCE, Unit
+from requorum.facts.machine.system import Machine
 from requorum.facts.marker import Marker
-from requorum.facts.process import Process
-from requorum.facts.service import FENCE, FORCE, Unit
+from requorum.facts.pki.certificates import Certificates
+from requorum.facts.state.api import Api, Member, MemberList, Status
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.parsing.env_file import Dialect
 from requorum.runtimes.registry import runtime_for

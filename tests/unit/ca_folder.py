@@ -9,9 +9,9 @@ from pathlib import Path
 
 from lab import authority, pki
 from requorum.changes.certificates import MakeRequest, SignRequest
-from requorum.facts import ca, certificate_requests
-from requorum.facts.ca import Ca
-from requorum.facts.certificate_requests import CertificateRequests
+from requorum.facts.pki import ca, certificate_requests
+from requorum.facts.pki.ca import Ca
+from requorum.facts.pki.certificate_requests import CertificateRequests
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said
 

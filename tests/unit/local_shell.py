@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config import env_file
-from requorum.facts import preamble
+from requorum.facts.deployment import preamble
 from requorum.remote.channel import Sink
 from requorum.remote.script import exports
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 from lab import pods
 from lab.spec import Host
-from requorum.facts import manifest
-from requorum.facts.pod import Pod
-from requorum.facts.runtime import MANIFEST, RuntimeFacts
-from requorum.facts.service import Unit
+from requorum.facts.containers import manifest
+from requorum.facts.containers.pod import Pod
+from requorum.facts.deployment.runtime import MANIFEST, RuntimeFacts
+from requorum.facts.machine.service import Unit
 from requorum.runtimes.container import Container
 from tests.unit.builders import unit, with_advisor
 

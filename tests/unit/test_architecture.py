@@ -70,7 +70,16 @@ def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> No
     assert [path for path in files("requorum/diagnosis") if specific.search(path.read_text(encoding="utf-8"))] == []
 
 
-DETECTION = {f"requorum/facts/{name}.py" for name in ("runtime", "service", "pod", "discovery", "deployment")}
+DETECTION = {
+    f"requorum/facts/{name}.py"
+    for name in (
+        "deployment/runtime",
+        "machine/service",
+        "containers/pod",
+        "deployment/discovery",
+        "deployment/resolve",
+    )
+}
 RUNTIME_IDENTITY = re.compile(
     r"(runtime\.kind|\.uses_image|\.profile|unit\.pod|\bis_kubeadm\w*)$"
     r"|^(isinstance|type)\(.*(advisor|runtime|\b(UnitSource|ManifestSource|EnvFile)\b)"
@@ -117,7 +126,7 @@ def test_a_question_about_the_runtime_is_recognized(source: str) -> None:
 
 
 def test_only_detection_and_the_runtimes_ask_which_runtime_a_host_has() -> None:
-    """Other code asks `facts.advisor` how the runtime behaves, so that a new runtime needs no change there."""
+    """Other code asks `facts.machine.advisor` how the runtime behaves, so that a new runtime needs no change there."""
     found = {
         (name, question)
         for path in files("requorum", "runbook", "checks")

@@ -19,7 +19,7 @@ from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.earlier_runs import read_earlier_flags
 from requorum.engine.run import Run
-from requorum.facts.nearby_data import NearbyData
+from requorum.facts.machine.nearby_data import NearbyData
 from requorum.inventory.decisions import DecisionError, with_decisions
 from requorum.operations.put_back import put_back
 from requorum.plugin.early_fence import find_unfenced

@@ -18,7 +18,9 @@ from requorum.changes.executor import RunCommand
 from requorum.changes.files import EditFile, WriteFile
 from requorum.changes.local import EditLocalFile
 from requorum.etcd.config import env_file
-from requorum.facts import config_files, manifest, process, service
+from requorum.facts.containers import manifest
+from requorum.facts.deployment import config_files
+from requorum.facts.machine import process, service
 from requorum.parsing.env_file import Dialect, variables
 from requorum.parsing.file_secrets import redact_env_file
 from requorum.parsing.unit_file import directives

@@ -21,9 +21,9 @@ from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.storage.data_dir import Crash, DataDir
-from requorum.facts.api import Api
 from requorum.facts.host import HostFacts
-from requorum.facts.v2_api import NOT_QUERIED
+from requorum.facts.state.api import Api
+from requorum.facts.state.v2_api import NOT_QUERIED
 from requorum.inventory import Inventory
 
 REQUESTED = "It was named with `--replace`."

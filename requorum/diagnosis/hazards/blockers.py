@@ -25,7 +25,7 @@ from requorum.etcd.config.model import split_urls
 from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.v2_api import MANUAL_V2_ADVICE
+from requorum.facts.state.v2_api import MANUAL_V2_ADVICE
 from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of

@@ -15,7 +15,7 @@ from requorum.diagnosis.hazards.other_process import member_processes
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
 from requorum.facts.host import HostFacts
-from requorum.facts.process import Process
+from requorum.facts.machine.process import Process
 from requorum.problems import Problem
 
 

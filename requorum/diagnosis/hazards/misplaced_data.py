@@ -17,8 +17,8 @@ from requorum.diagnosis.verdict.unreachable import (
 from requorum.diagnosis.wording import lines, rerun_with, salvage_command, set_lost
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine import COPY_PREFIX
-from requorum.facts.nearby_data import SECONDS
+from requorum.facts.machine.nearby_data import SECONDS
+from requorum.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 

@@ -9,7 +9,7 @@ from posixpath import basename
 
 from requorum.diagnosis.wording import command, lines
 from requorum.facts.host import HostFacts
-from requorum.facts.process import Process
+from requorum.facts.machine.process import Process
 from requorum.problems import Problem
 
 

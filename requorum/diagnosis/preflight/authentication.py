@@ -9,11 +9,11 @@ from requorum import bundle
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.versions import capabilities
-from requorum.facts.ca import is_valid, public_pem
-from requorum.facts.certificates import trusted_by
 from requorum.facts.host import HostFacts
-from requorum.facts.login import ClientCertificate
-from requorum.facts.process import TRUE
+from requorum.facts.machine.process import TRUE
+from requorum.facts.pki.ca import is_valid, public_pem
+from requorum.facts.pki.certificates import trusted_by
+from requorum.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
 from requorum.problems import Problem
 

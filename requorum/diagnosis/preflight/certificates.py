@@ -1,6 +1,6 @@
 """Decide which hosts need new certificates, what is in them, and what prevents that.
 
-New certificates match those of the installer that created the CA (see `requorum.facts.ca`). The CN is the host's name and
+New certificates match those of the installer that created the CA (see `requorum.facts.pki.ca`). The CN is the host's name and
 the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf. On a kubeadm node the CN is
 the member's name, and the node's client certificates are issued too.
 """
@@ -20,9 +20,10 @@ from requorum.diagnosis.preflight import renewal
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
 from requorum.diagnosis.preflight.renewal import LOOPBACK, begun_kinds, configured_kinds, paths_of
 from requorum.diagnosis.preflight.signers import Signer, explain_no_signer, find_signer, host_time
-from requorum.facts import ca
-from requorum.facts.ca import certificates_of
-from requorum.facts.certificates import (
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.pki import ca
+from requorum.facts.pki.ca import certificates_of
+from requorum.facts.pki.certificates import (
     PAIRS,
     CertificateFile,
     is_address,
@@ -32,8 +33,7 @@ from requorum.facts.certificates import (
     trust_mismatch,
     trusted_by,
 )
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.kubeadm_pki import API_SERVER, CLIENTS
+from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 

@@ -24,12 +24,12 @@ from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
-from requorum.facts.api import Member
 from requorum.facts.bump import has_bump_copy
-from requorum.facts.certificates import trust_mismatch
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_STEM
-from requorum.facts.process import FORCE_FLAG, Process
+from requorum.facts.machine.process import FORCE_FLAG, Process
+from requorum.facts.machine.system import BACKUP_STEM
+from requorum.facts.pki.certificates import trust_mismatch
+from requorum.facts.state.api import Member
 from requorum.problems import Problem
 
 MAX_CLOCK_SKEW_SECONDS = 5.0

@@ -16,11 +16,11 @@ from cryptography.x509.oid import NameOID
 
 from requorum.diagnosis.preflight.signers import Signer, explain_no_signer, find_signer, host_time
 from requorum.etcd.versions import capabilities
-from requorum.facts import ca
-from requorum.facts.ca import certificates_of, public_pem
-from requorum.facts.certificates import PAIRS, RENEWAL, matches_name, missing_usages, names_in, trusted_by
 from requorum.facts.host import HostFacts
-from requorum.facts.kubeadm_pki import CLIENTS
+from requorum.facts.pki import ca
+from requorum.facts.pki.ca import certificates_of, public_pem
+from requorum.facts.pki.certificates import PAIRS, RENEWAL, matches_name, missing_usages, names_in, trusted_by
+from requorum.facts.pki.kubeadm_pki import CLIENTS
 from requorum.problems import Problem
 
 LOOPBACK = ("localhost", "127.0.0.1", "::1")

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from requorum.facts.host import HostFacts
-from requorum.facts.requirements import PACKAGE_OF, Denied
+from requorum.facts.machine.requirements import PACKAGE_OF, Denied
 from requorum.problems import Problem
 
 _SANDBOX = ("unshare", "setpriv", "mount", "ip")

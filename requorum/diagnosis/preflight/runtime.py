@@ -1,11 +1,11 @@
-"""Check how etcd is run on each host. What is specific to one runtime comes from `facts.advisor`."""
+"""Check how etcd is run on each host. What is specific to one runtime comes from `facts.machine.advisor`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member
 from requorum.problems import Problem
 
 

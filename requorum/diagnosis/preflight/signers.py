@@ -8,11 +8,11 @@ from datetime import datetime, timezone
 
 from cryptography import x509
 
-from requorum.facts import ca
-from requorum.facts.ca import is_valid, public_pem
-from requorum.facts.ca_keys import CaKey
-from requorum.facts.certificates import PAIRS
 from requorum.facts.host import HostFacts
+from requorum.facts.pki import ca
+from requorum.facts.pki.ca import is_valid, public_pem
+from requorum.facts.pki.ca_keys import CaKey
+from requorum.facts.pki.certificates import PAIRS
 
 
 @dataclass(frozen=True)

@@ -9,11 +9,11 @@ from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import release_of, shown
-from requorum.facts.addresses import listens_at
-from requorum.facts.api import Member
-from requorum.facts.certificates import is_address
-from requorum.facts.disk import MIN_FREE_BYTES
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import MIN_FREE_BYTES
+from requorum.facts.network.addresses import listens_at
+from requorum.facts.pki.certificates import is_address
+from requorum.facts.state.api import Member
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
 

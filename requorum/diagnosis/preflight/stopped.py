@@ -11,11 +11,11 @@ from requorum.diagnosis.preflight.requirements import check_user_access, denied_
 from requorum.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
 from requorum.diagnosis.wording import command, lines, rerun_with
 from requorum.etcd.config.editable import checksums
-from requorum.facts.activity import State
-from requorum.facts.crash import has_outside_cause
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.activity import State
 from requorum.facts.marker import RepairWork
-from requorum.facts.peers import format_table
+from requorum.facts.network.peers import format_table
+from requorum.facts.state.crash import has_outside_cause
 from requorum.problems import Problem
 
 START = "start"

@@ -36,9 +36,9 @@ from requorum.diagnosis.wording import (
 )
 from requorum.etcd.snapshot import Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
+from requorum.facts.state.api import Member
 from requorum.problems import Problem
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."

@@ -12,9 +12,9 @@ from requorum.diagnosis.verdict.lineage import is_half_forced, removals
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.verdict.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
 from requorum.diagnosis.wording import as_sentence, lines, set_lost
-from requorum.facts.api import MemberList
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_of
+from requorum.facts.state.api import MemberList
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem

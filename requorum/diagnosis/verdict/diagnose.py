@@ -55,9 +55,9 @@ from requorum.diagnosis.wording import acceptance, lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
-from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, RepairWork, Restore
+from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 

@@ -19,10 +19,10 @@ from requorum.diagnosis.restore.records import find_superseded, is_outdated
 from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.api import Member, MemberList
-from requorum.facts.certificates import is_address
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, id_of
+from requorum.facts.pki.certificates import is_address
+from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory, match_host_name
 from requorum.problems import Problem
 

@@ -34,8 +34,8 @@ from requorum.diagnosis.verdict.unstarted import (
     is_unannounced,
     unstarted_on_disk,
 )
-from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory
 
 

@@ -32,8 +32,8 @@ from requorum.diagnosis.verdict.unreachable import (
     unreachable_member_problem,
 )
 from requorum.diagnosis.wording import lines, rerun_with, salvage_command
-from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member, MemberList
 from requorum.problems import Problem
 
 _NOT_IN_THIS_RUN = (

@@ -56,7 +56,7 @@ from requorum.diagnosis.wording import (
 )
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.v2_api import V3_DOWN_ADVICE
+from requorum.facts.state.v2_api import V3_DOWN_ADVICE
 from requorum.parsing import urls
 from requorum.problems import Problem
 

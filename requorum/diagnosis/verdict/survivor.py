@@ -19,8 +19,8 @@ from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
 from requorum.diagnosis.wording import Routine, acceptance, lines, rerun_with, salvage_command, selection
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.wording import as_sentence, lines, member_name, set_lost
 from requorum.etcd.storage.backend import DbMember
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import urls_of
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory, match_host_name
 from requorum.inventory.decisions import can_name_member
 from requorum.parsing.urls import THIS_MACHINE

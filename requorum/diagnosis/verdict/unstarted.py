@@ -12,8 +12,8 @@ from collections.abc import Collection, Sequence
 from requorum.diagnosis.verdict.unreachable import Survey, known_members, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member
 
 
 def is_unannounced(member: Member | DbMember) -> bool:

@@ -14,7 +14,7 @@ from typing import IO
 from requorum import invocation
 from requorum.audit.backup_dir import Backup, config_archive
 from requorum.changes.backup import OTHER_FILES, SUMS
-from requorum.facts.pod_profile import KUBEADM, OPENSHIFT
+from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.inventory.model import EtcdHost, Inventory
 from requorum.operations.backup import CONFIGURATION
 from requorum.remote.endpoint import resolve

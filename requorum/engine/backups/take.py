@@ -33,10 +33,10 @@ from requorum.engine.backups.stores.base import StoreError
 from requorum.engine.backups.verification import read_saved_snapshot, verify_v2
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.api import denial_in
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
-from requorum.facts.v2_api import CTL2
+from requorum.facts.state.api import denial_in
+from requorum.facts.state.v2_api import CTL2
 from requorum.inventory import Inventory
 from requorum.operations import backup as operations
 from requorum.parsing.location import Location

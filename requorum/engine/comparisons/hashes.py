@@ -19,11 +19,11 @@ from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.engine.snapshots.store import with_bump_record
 from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
 from requorum.etcd.storage.backend import Db
-from requorum.facts import key_pages
-from requorum.facts.api import Hash, checksum_command, hash_command, parse_hash
 from requorum.facts.host import HostFacts
-from requorum.facts.key_pages import encode_bounds
 from requorum.facts.shell import CTL, PROBE
+from requorum.facts.state import key_pages
+from requorum.facts.state.api import Hash, checksum_command, hash_command, parse_hash
+from requorum.facts.state.key_pages import encode_bounds
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.result import Result
 from requorum.remote.watch import watch_read

@@ -20,9 +20,9 @@ from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
+from requorum.facts.state.database import read_database
 from requorum.remote import Remote
 
 _KEYS_SHOWN = 5

@@ -19,8 +19,8 @@ from requorum.changes.backup import DIGEST
 from requorum.engine.comparisons.hashes import COMPACTED
 from requorum.engine.snapshots.store import KeyValue, SnapshotStore
 from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
-from requorum.facts import key_pages
 from requorum.facts.shell import CTL
+from requorum.facts.state import key_pages
 from requorum.remote import Remote
 
 KEYS_SHOWN = 10

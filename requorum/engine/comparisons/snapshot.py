@@ -15,7 +15,7 @@ from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.snapshots.file import SnapshotError, open_store
 from requorum.engine.snapshots.store import with_bump_record
 from requorum.etcd.snapshot import Snapshot
-from requorum.facts.api import hash_command, parse_hash
+from requorum.facts.state.api import hash_command, parse_hash
 from requorum.problems import Problem
 from requorum.remote import Remote, harmless
 

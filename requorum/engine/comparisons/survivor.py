@@ -20,8 +20,8 @@ from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import aside_id, is_bumped, revision_of
-from requorum.facts.database import read_database
 from requorum.facts.marker import DatabaseBump, Restore
+from requorum.facts.state.database import read_database
 from requorum.operations.bump import staged_snap_dir
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem

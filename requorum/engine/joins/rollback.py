@@ -10,7 +10,7 @@ from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts import marker
-from requorum.facts.api import Member
+from requorum.facts.state.api import Member
 from requorum.remote import RemoteError
 
 

@@ -34,10 +34,10 @@ from requorum.engine.survey.surveyor import (
 )
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts import ports
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.network import ports
 from requorum.facts.shell import PROBE
+from requorum.facts.state.database import read_database
 from requorum.inventory import EtcdHost
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless

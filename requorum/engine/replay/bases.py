@@ -21,9 +21,9 @@ from requorum.engine.survey.member_data import fetch_database
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db, read_record
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
-from requorum.facts.snapshot_files import BLOCK, CHECKSUM_BYTES
+from requorum.facts.state.database import read_database
+from requorum.facts.state.snapshot_files import BLOCK, CHECKSUM_BYTES
 from requorum.inventory import Inventory
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 

@@ -18,9 +18,9 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import NAME
 from requorum.etcd.storage.wal.remains import Remains, read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.facts import wal_files
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
+from requorum.facts.state import wal_files
+from requorum.facts.state.database import read_database
 from requorum.inventory.problem import printable
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless

@@ -13,8 +13,8 @@ from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import v2_data_command
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
+from requorum.facts.state.database import read_database
 from requorum.remote import Remote, RemoteError, harmless
 
 

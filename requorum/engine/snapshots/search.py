@@ -25,9 +25,9 @@ from requorum.engine.snapshots.file import SnapshotError, read_local
 from requorum.engine.snapshots.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts import snapshot_files
-from requorum.facts.database import read_database
-from requorum.facts.snapshot_files import (
+from requorum.facts.state import snapshot_files
+from requorum.facts.state.database import read_database
+from requorum.facts.state.snapshot_files import (
     BLOCK,
     CHECKSUM_BYTES,
     DATABASE,

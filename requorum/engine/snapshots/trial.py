@@ -26,10 +26,10 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.snapshots.file import SnapshotError, unreadable
 from requorum.etcd.snapshot import Snapshot
-from requorum.facts import machine
+from requorum.facts.deployment.runtime import TOOLS
 from requorum.facts.host import HostFacts
+from requorum.facts.machine import system as machine
 from requorum.facts.restore import has_restored_data
-from requorum.facts.runtime import TOOLS
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.recording import recorded_errors

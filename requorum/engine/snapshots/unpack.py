@@ -28,7 +28,7 @@ from requorum.engine.snapshots.file import SOURCES, SnapshotError, damaged, read
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.snapshot_files import DATABASE, format_of
+from requorum.facts.state.snapshot_files import DATABASE, format_of
 from requorum.inventory.problem import printable
 from requorum.problems import Problem
 

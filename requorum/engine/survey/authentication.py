@@ -12,10 +12,10 @@ from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.auth_store import ROOT, AuthStore
-from requorum.facts import login
-from requorum.facts.api import denial_in
 from requorum.facts.host import HostFacts
-from requorum.facts.login import ClientCertificate
+from requorum.facts.state import login
+from requorum.facts.state.api import denial_in
+from requorum.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
 from requorum.problems import Problem
 from requorum.remote import Remote, harmless

@@ -8,9 +8,9 @@ from typing import TypeVar
 
 from requorum.engine.survey.foreign import refuse_foreign
 from requorum.etcd.config.compose.project import Project
-from requorum.facts import config_files, discovery
-from requorum.facts.deployment import Deployment, interpret
-from requorum.facts.discovery_errors import UnreadFileError
+from requorum.facts.deployment import config_files, discovery
+from requorum.facts.deployment.discovery_errors import UnreadFileError
+from requorum.facts.deployment.resolve import Deployment, interpret
 from requorum.remote import Remote, RemoteError
 
 Found = TypeVar("Found")

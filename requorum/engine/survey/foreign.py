@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from requorum.etcd.config.model import Launch
-from requorum.facts import entry_script, foreign
-from requorum.facts.containers import DOCKER, Container
-from requorum.facts.deployment import member_launches
-from requorum.facts.discovery import Discovered
-from requorum.facts.discovery_errors import DiscoveryError
+from requorum.facts.containers.docker import DOCKER, Container
+from requorum.facts.deployment import entry_script, foreign
+from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.facts.deployment.resolve import member_launches
 from requorum.problems import Problem
 from requorum.remote import Remote
 

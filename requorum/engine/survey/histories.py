@@ -18,8 +18,8 @@ from requorum.engine.survey.member_data import SEGMENTS, read_data, read_settled
 from requorum.etcd.storage.backend import Db, DbMember, read_record
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
+from requorum.facts.state.database import read_database
 from requorum.remote import Remote, RemoteError, harmless
 
 

@@ -8,10 +8,11 @@ from dataclasses import replace
 
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.preflight.stopped import is_stopped
-from requorum.facts import activity, peers
-from requorum.facts.activity import Activity, State
 from requorum.facts.host import HostFacts
-from requorum.facts.process import Process
+from requorum.facts.machine import activity
+from requorum.facts.machine.activity import Activity, State
+from requorum.facts.machine.process import Process
+from requorum.facts.network import peers
 from requorum.remote import Remote, RemoteError, harmless
 
 

@@ -23,8 +23,8 @@ from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_l
 from requorum.etcd.storage.startup import Startup, is_self_contained
 from requorum.etcd.storage.wal.log import Entry, Log
 from requorum.etcd.versions import capabilities
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
+from requorum.facts.state.database import read_database
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory, transfer
 from requorum.remote.client import BULK_BYTES
 from requorum.remote.watch import with_watch

@@ -30,35 +30,26 @@ from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileErro
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
-from requorum.facts import api as members
-from requorum.facts import (
-    ca,
-    certificate_requests,
-    certificates,
-    client_host,
-    compose_settings,
-    config_files,
-    crash,
-    leader_loss,
-    machine,
-    marker,
-    pod,
-    ports,
-    preamble,
-    process,
-    v2_api,
-)
-from requorum.facts.activity import Activity
-from requorum.facts.addresses import answering_command, parse_resolved, resolve_command
+from requorum.facts import client_host, marker
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.clients import ClientState
-from requorum.facts.containers import project_of
-from requorum.facts.database import read_database
-from requorum.facts.discovery_errors import DiscoveryError, unreadable_file
+from requorum.facts.containers import pod
+from requorum.facts.containers.docker import project_of
+from requorum.facts.containers.mounts import remapped_directories
+from requorum.facts.deployment import compose_settings, config_files, preamble
+from requorum.facts.deployment.discovery_errors import DiscoveryError, unreadable_file
 from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
-from requorum.facts.mounts import remapped_directories
-from requorum.facts.nearby_data import NearbyData
-from requorum.facts.service import Unit
+from requorum.facts.machine import process
+from requorum.facts.machine import system as machine
+from requorum.facts.machine.activity import Activity
+from requorum.facts.machine.nearby_data import NearbyData
+from requorum.facts.machine.service import Unit
+from requorum.facts.network import ports
+from requorum.facts.network.addresses import answering_command, parse_resolved, resolve_command
+from requorum.facts.pki import ca, certificate_requests, certificates
+from requorum.facts.state import api as members
+from requorum.facts.state import crash, leader_loss, v2_api
+from requorum.facts.state.database import read_database
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.remote import (

@@ -11,10 +11,10 @@ from requorum.engine.survey.member_data import fetched_store
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
-from requorum.facts.database import read_database
 from requorum.facts.host import HostFacts
-from requorum.facts.key_pages import PAGES, encode_bounds
 from requorum.facts.shell import CTL
+from requorum.facts.state.database import read_database
+from requorum.facts.state.key_pages import PAGES, encode_bounds
 from requorum.remote import Remote, RemoteError, temp_directory
 from requorum.remote.watch import watch_read
 

@@ -22,8 +22,8 @@ from typing import IO
 
 from requorum.etcd.storage.data_dir import WalScan
 from requorum.etcd.storage.wal.decode import Content, Padded, release
-from requorum.facts import wal_files
-from requorum.facts.wal_files import NO_STAMP, Header, Known
+from requorum.facts.state import wal_files
+from requorum.facts.state.wal_files import NO_STAMP, Header, Known
 from requorum.remote import Remote, RemoteError, temp_directory, transfer
 from requorum.remote.watch import watch_read
 

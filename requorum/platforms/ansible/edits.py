@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import host_of
 from requorum.diagnosis.verdict.unreachable import Survey
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.platforms.ansible.facts import AnsibleFile, Original
 from requorum.platforms.ansible.groups import MalformedError, NotEditableError

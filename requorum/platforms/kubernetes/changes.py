@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from requorum.changes.base import ClientChange
 from requorum.changes.files import EditFile
 from requorum.facts.client_host import Facts, with_clients
-from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.parsing.urls import without_credentials
 from requorum.platforms.kubernetes import api, manifest
 from requorum.platforms.kubernetes.components import KUBELET, PIDS, manifest_path, parked_path

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.containers.pod_profile import KUBEADM
 
 API = "kube-apiserver"
 CONTROLLERS = ("kube-controller-manager", "kube-scheduler")

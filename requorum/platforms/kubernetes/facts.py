@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
+from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.host import MissingFactError
-from requorum.facts.pod_profile import KUBEADM
 from requorum.parsing import utf8
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.platforms.certificates import describe_expired

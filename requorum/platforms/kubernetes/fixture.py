@@ -26,7 +26,7 @@ from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts
-from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.platforms.base import ClientFixture
 from requorum.platforms.kubernetes import operations
 from requorum.platforms.kubernetes.components import API, COMPONENTS, manifest_path

@@ -11,7 +11,7 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.clients import ClientState
-from requorum.facts.discovery_errors import NEEDS_ROOT
+from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
 from requorum.facts.host import HostFacts
 from requorum.platforms.kubernetes.changes import StartComponents
 from requorum.platforms.kubernetes.components import API, manifest_path

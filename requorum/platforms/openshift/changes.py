@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from requorum.changes.base import ClientChange
 from requorum.facts.client_host import Facts, with_clients
-from requorum.facts.runtime import NODE_UNITS, PODS
+from requorum.facts.deployment.runtime import NODE_UNITS, PODS
 from requorum.facts.shell import is_begun
 from requorum.platforms.openshift import facts as openshift_facts
 from requorum.platforms.openshift.api import CONTROLLERS_PORT, here, probe

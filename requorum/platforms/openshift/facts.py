@@ -10,12 +10,12 @@ from posixpath import dirname
 from typing import ClassVar, Literal
 
 from requorum.changes.base import Change
-from requorum.facts.certificates import matches_name
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.deployment.runtime import PODS
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.runtime import PODS
+from requorum.facts.pki.certificates import matches_name
 from requorum.facts.shell import is_begun
 from requorum.parsing import utf8
 from requorum.platforms.certificates import describe_expired, names_of

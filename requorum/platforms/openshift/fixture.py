@@ -14,9 +14,9 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.etcd.storage.expected_state import mod_revisions
 from requorum.facts.bump import has_bumped_data
-from requorum.facts.certificates import RENEWAL
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.pki.certificates import RENEWAL
 from requorum.facts.shell import CTL
 from requorum.parsing.urls import host_of
 from requorum.platforms.base import ClientFixture

@@ -15,7 +15,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import TIMEOUT_EXITS, UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
-from requorum.facts.discovery_errors import NEEDS_ROOT
+from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
 from requorum.platforms.openshift import operations
 from requorum.platforms.openshift.facts import AGAIN, COMMAND, NOT_OPENSHIFT, Master, master_of, parse
 from requorum.platforms.openshift.fixture import NO_OC, Masters, uses_oc

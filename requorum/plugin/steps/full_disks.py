@@ -11,7 +11,7 @@ from posixpath import dirname
 from requorum.audit.journal import JournalError
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.facts import disk
+from requorum.facts.machine import disk
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 
 STATE_PATHS = ("/run", "/var/lib")

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from requorum.audit.journal import JournalError
 from requorum.engine.run import Run
-from requorum.facts import activity
+from requorum.facts.machine import activity
 from requorum.plugin.steps.failure import Failure
 from requorum.remote import RemoteError
 from requorum.remote.recording import recorded_errors

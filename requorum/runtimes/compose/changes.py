@@ -17,9 +17,9 @@ from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, sta
 from requorum.changes.start_log import FAILURES, WATCH_LOG
 from requorum.etcd.config.compose.project import Project
 from requorum.facts.client_host import Facts
-from requorum.facts.containers import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
+from requorum.facts.containers.docker import ENGINE, FENCE, FORCE, FORCE_CONFIG, FORCE_LABEL
 from requorum.facts.host import HostFacts
-from requorum.facts.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING
 from requorum.runtimes.docker_daemon import UPDATE_POLICY
 
 _CREATE_SECONDS = 120

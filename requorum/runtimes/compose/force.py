@@ -15,10 +15,10 @@ from requorum.changes.files import AssembleFile
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
 from requorum.etcd.config.traced import Span
-from requorum.facts.containers import FORCE, FORCE_CONFIG, FORCE_LABEL
+from requorum.facts.containers.docker import FORCE, FORCE_CONFIG, FORCE_LABEL
+from requorum.facts.deployment.preamble import TRUE
 from requorum.facts.host import HostFacts
-from requorum.facts.preamble import TRUE
-from requorum.facts.process import FORCE_FLAG
+from requorum.facts.machine.process import FORCE_FLAG
 from requorum.runtimes.compose.changes import WriteForce
 
 

@@ -15,11 +15,11 @@ from requorum.changes.service import EnableEtcd
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.advisor import ManualStep
-from requorum.facts.compose_settings import not_applied
-from requorum.facts.containers import DOCKER, FORCE
+from requorum.facts.containers.docker import DOCKER, FORCE
+from requorum.facts.deployment.compose_settings import not_applied
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.service import NOT_AT_BOOT
+from requorum.facts.machine.advisor import ManualStep
+from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import (

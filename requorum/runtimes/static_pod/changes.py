@@ -10,13 +10,13 @@ from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.changes.start_log import WATCH_LOG
-from requorum.facts import manifest
 from requorum.facts.client_host import Facts
+from requorum.facts.containers import manifest
+from requorum.facts.containers.manifest import SAVED_MANIFEST
+from requorum.facts.containers.pod_profile import OPENSHIFT
+from requorum.facts.deployment.runtime import FORCE_SHELL, MANIFEST, PARKED
 from requorum.facts.host import HostFacts
-from requorum.facts.manifest import SAVED_MANIFEST
-from requorum.facts.pod_profile import OPENSHIFT
-from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import FORCE_SHELL, MANIFEST, PARKED
+from requorum.facts.machine.process import IS_RUNNING
 from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 EXIT_SECONDS = 120

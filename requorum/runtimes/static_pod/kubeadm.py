@@ -14,10 +14,10 @@ from requorum.changes import Change
 from requorum.changes.backup import SavePodLog
 from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts import manifest
+from requorum.facts.containers import manifest
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.deployment.runtime import KUBEADM_LOG_COMMAND
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.runtime import KUBEADM_LOG_COMMAND
 from requorum.problems import Problem
 from requorum.runtimes.base import check_no_conflicts, kill_if_hung
 from requorum.runtimes.static_pod.kubelet import KeepPodAlive, ReturnManifest, RunPod, StopPod, set_force

@@ -19,12 +19,12 @@ from requorum.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
-from requorum.facts.config_files import beside, location
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.deployment.config_files import beside, location
+from requorum.facts.deployment.runtime import FORCE_SHELL, PROXIES
 from requorum.facts.host import HostFacts
-from requorum.facts.names import NAMES
-from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import FORCE_SHELL, PROXIES
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.network.names import NAMES
 from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum.changes.service import started
+from requorum.facts.containers.pod_profile import PodProfile
 from requorum.facts.host import HostFacts
-from requorum.facts.pod_profile import PodProfile
 
 
 def define_move(profile: PodProfile) -> str:

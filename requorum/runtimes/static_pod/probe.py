@@ -10,9 +10,9 @@ from requorum.changes import Change
 from requorum.changes.files import RemoveFile
 from requorum.diagnosis.preflight.runtime import needs_restart_on_abort
 from requorum.etcd.versions import capabilities
+from requorum.facts.containers.manifest import PROBE, SAVED_MANIFEST, ManifestError
+from requorum.facts.deployment.runtime import MANIFEST, PARKED
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.manifest import PROBE, SAVED_MANIFEST, ManifestError
-from requorum.facts.runtime import MANIFEST, PARKED
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from requorum.diagnosis.wording import etcdctl
+from requorum.facts.containers.manifest import ManifestError
+from requorum.facts.deployment.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
 from requorum.facts.host import HostFacts
-from requorum.facts.manifest import ManifestError
-from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
 from requorum.problems import Problem
 
 

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from requorum.changes import Change
 from requorum.changes.config import SetForce
 from requorum.changes.service import EnableEtcd
+from requorum.facts.deployment.runtime import ASIDE, ASIDE_DIRECTORY
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY
-from requorum.facts.service import NOT_AT_BOOT
+from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import (

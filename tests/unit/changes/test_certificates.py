@@ -18,8 +18,8 @@ from requorum.changes.certificates import (
     SignRequest,
 )
 from requorum.changes.files import WriteFile
-from requorum.facts import ca
-from requorum.facts.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
+from requorum.facts.pki import ca
+from requorum.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
 from tests.unit.builders import facts
 from tests.unit.ca_folder import JOINER, ME, NAMES, SIGNER, Place, make
 from tests.unit.local_shell import stand_in

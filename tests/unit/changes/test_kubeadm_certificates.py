@@ -22,9 +22,10 @@ from requorum.diagnosis.preflight.certificates import (
     check_client_certificates,
 )
 from requorum.diagnosis.preflight.signers import host_time
-from requorum.facts import ca, certificate_requests, certificates, preamble
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.deployment import preamble
 from requorum.facts.host import HostFacts
-from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.pki import ca, certificate_requests, certificates
 from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
 from tests.unit.ca_folder import ME, RelocatedShell
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum.changes.backup import RemovePartialCopies
-from requorum.facts import machine
+from requorum.facts.machine import system as machine
 from requorum.operations import marker
 from requorum.operations.backup import remove_partial_copies
 from tests.unit.builders import facts, recovery_marker

@@ -14,8 +14,8 @@ import pytest
 from requorum.changes import Change, ChangeFailedError
 from requorum.changes.rollback import RestoreWal, wal_written_since
 from requorum.changes.wal import CommitWal
-from requorum.facts import machine
-from requorum.facts.machine import Machine
+from requorum.facts.machine import system as machine
+from requorum.facts.machine.system import Machine
 from requorum.operations.etcd import move_data_aside
 from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, recovery_marker, unit

@@ -15,8 +15,8 @@ import pytest
 from requorum.changes import ChangeFailedError, rollback
 from requorum.changes.rollback import RestoreWal, wal_written_since
 from requorum.changes.service import RunEtcd
-from requorum.facts import machine
-from requorum.facts.machine import COMMITTED
+from requorum.facts.machine import system as machine
+from requorum.facts.machine.system import COMMITTED
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
 

@@ -12,7 +12,7 @@ import pytest
 
 from requorum.changes import Change, ChangeFailedError, service
 from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
-from requorum.facts.service import FENCE, FORCE
+from requorum.facts.machine.service import FENCE, FORCE
 from tests.unit.builders import (  # fmt: skip
     CRASHED,
     DEAF,

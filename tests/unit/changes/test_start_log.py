@@ -9,7 +9,7 @@ import pytest
 
 from requorum.changes import Change, ChangeFailedError
 from requorum.changes.service import StartEtcd
-from requorum.facts.pod_profile import KUBEADM, OPENSHIFT
+from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.runtimes.static_pod.changes import StartPod
 from requorum.runtimes.static_pod.kubelet import RunPod
 from tests.unit.local_shell import LocalShell, Said, stand_in

@@ -27,9 +27,9 @@ from requorum.diagnosis.verdict.unreachable import likely_urls
 from requorum.engine.survey.surveyor import foreign_urls
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Baseline
+from requorum.facts.network.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
 from requorum.inventory import Inventory
 from requorum.platforms.endpoint_list import text_with_endpoints
 from requorum.platforms.openshift import config as master_config

@@ -15,12 +15,12 @@ from requorum.diagnosis.preflight.renewal import needs_restart
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.facts.ca import Ca
-from requorum.facts.ca_keys import CaKey
-from requorum.facts.certificate_requests import CertificateRequests
-from requorum.facts.certificates import Certificates
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
+from requorum.facts.pki.ca import Ca
+from requorum.facts.pki.ca_keys import CaKey
+from requorum.facts.pki.certificate_requests import CertificateRequests
+from requorum.facts.pki.certificates import Certificates
 from requorum.operations.marker import marker_for
 from requorum.parsing.urls import host_of
 from requorum.procedures import inspection

@@ -8,9 +8,9 @@ import pytest
 
 from requorum.diagnosis.endpoints import host_addresses, pending_client_work, unknown_urls, unserved_urls
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.facts.api import MemberList
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.state.api import MemberList
 from requorum.inventory import Inventory
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master

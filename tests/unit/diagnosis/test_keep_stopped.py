@@ -9,9 +9,9 @@ import pytest
 from requorum import invocation
 from requorum.diagnosis.keep_stopped import keep_stopped_command, stays_stopped
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.facts.deployment.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
-from requorum.facts.service import Unit
+from requorum.facts.machine.service import Unit
 from tests.unit.builders import (
     CRASHED,
     FIVE,

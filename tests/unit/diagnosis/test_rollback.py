@@ -16,11 +16,11 @@ from requorum.diagnosis.verdict.unreachable import login_advice
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.wal.log import ConfChange
 from requorum.facts import marker as markers
-from requorum.facts.container_engine import moved_tag
+from requorum.facts.deployment.container_engine import moved_tag
+from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.machine.service import FENCE, FORCE
 from requorum.facts.marker import Marker
-from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
-from requorum.facts.service import FENCE, FORCE
 from requorum.operations.marker import marker_for
 from requorum.runtimes.container import Container
 from tests.unit.builders import (

@@ -17,8 +17,8 @@ from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
-from requorum.facts.agreement import Agreement
 from requorum.facts.host import HostFacts
+from requorum.facts.state.agreement import Agreement
 from requorum.operations.marker import marker_for
 from requorum.procedures import inspection, space
 from requorum.procedures.space import FreeSpace, RaiseQuota

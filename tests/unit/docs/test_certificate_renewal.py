@@ -11,7 +11,7 @@ from cryptography import x509
 from lab import flannel
 from lab.spec import Spec, hosts_of
 from requorum.changes.certificates import MakeRequest
-from requorum.facts.certificates import RENEWAL, has_issued, names_in
+from requorum.facts.pki.certificates import RENEWAL, has_issued, names_in
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 

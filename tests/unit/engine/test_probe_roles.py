@@ -11,11 +11,11 @@ from requorum.changes.files import RemoveFile
 from requorum.diagnosis.rollback import plan_rollback
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run
+from requorum.facts.containers.manifest import SAVED_MANIFEST
+from requorum.facts.containers.pod import Pod
+from requorum.facts.deployment.runtime import PARKED
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
-from requorum.facts.pod import Pod
-from requorum.facts.runtime import PARKED
 from requorum.operations.etcd import stop
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten

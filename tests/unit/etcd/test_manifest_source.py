@@ -12,7 +12,7 @@ import yaml
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.manifest import UNFORCE_SED, ManifestSource, with_force, without_force
 from requorum.etcd.config.model import ConfigError
-from requorum.facts import manifest
+from requorum.facts.containers import manifest
 from requorum.parsing.file_secrets import redact_file
 from tests.unit.kubeadm_manifest import HOME, IMAGE, MANIFEST, parsed, with_arguments
 

@@ -10,7 +10,7 @@ from requorum.etcd.config.manual_force import unforced_files
 from requorum.etcd.config.model import ConfigError, EtcdConfig, MissingFileError, NotEtcdError, Port
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import overlay_for
-from requorum.facts.config_files import paths_of
+from requorum.facts.deployment.config_files import paths_of
 from requorum.parsing.file_secrets import redact_file
 from tests.unit.etcd.units import CLUSTER, CONTINUED, IMAGE, OWN, SETTINGS, flags, parsed, unit, variables
 

@@ -18,9 +18,10 @@ from pathlib import Path
 
 from lab import Lab
 from requorum.etcd.config.env_file import PATH
-from requorum.facts import leader_loss, service
-from requorum.facts.api import API_COMMAND
 from requorum.facts.host import commands
+from requorum.facts.machine import service
+from requorum.facts.state import leader_loss
+from requorum.facts.state.api import API_COMMAND
 from requorum.remote.script import exports
 from tests.unit.facts.record_samples import Member, until
 from tests.unit.local_shell import variables_of

@@ -14,11 +14,13 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config import env_file
-from requorum.facts import api as members
-from requorum.facts import certificates, machine, process
-from requorum.facts.api import Api
 from requorum.facts.host import commands
-from requorum.facts.service import FENCE, Unit
+from requorum.facts.machine import process
+from requorum.facts.machine import system as machine
+from requorum.facts.machine.service import FENCE, Unit
+from requorum.facts.pki import certificates
+from requorum.facts.state import api as members
+from requorum.facts.state.api import Api
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import parse_conf
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from requorum.diagnosis.verdict.lineage import host_of
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import line_of
+from requorum.facts.state.api import Member
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import InitError, MemberListError
 from requorum.init.from_host import draft_from_members, with_masters

@@ -21,9 +21,9 @@ from requorum.engine.fixtures.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts import machine
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import Machine
+from requorum.facts.machine import system as machine
+from requorum.facts.machine.system import Machine
 from requorum.operations.backup import BackupPaths, back_up_data
 from requorum.operations.etcd import commit_wal, move_data_aside
 from requorum.operations.fence import fence_host

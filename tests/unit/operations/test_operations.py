@@ -18,7 +18,7 @@ from requorum.changes.service import EnableEtcd, ReloadUnits, StartEtcd, StopEtc
 from requorum.etcd.config import env_file
 from requorum.facts import marker as marks
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.service import FENCE, FORCE, FORCE_ENVIRONMENT
+from requorum.facts.machine.service import FENCE, FORCE, FORCE_ENVIRONMENT
 from requorum.operations.backup import BackupPaths
 from tests.unit.builders import (
     CRASHED,

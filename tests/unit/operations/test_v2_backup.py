@@ -16,7 +16,7 @@ from requorum.changes.v2 import BackUpV2
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts
-from requorum.facts.v2_api import V2, V2Member
+from requorum.facts.state.v2_api import V2, V2Member
 from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
 from tests.unit.builders import conf, facts, healthy, healthy_api, inventory, leaderless, machine, members, name, survey

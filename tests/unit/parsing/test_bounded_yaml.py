@@ -6,7 +6,7 @@ from pathlib import PurePath
 import pytest
 import yaml
 
-from requorum.facts import manifest
+from requorum.facts.containers import manifest
 from requorum.parsing import bounded_yaml
 from requorum.platforms.ansible.groups import MalformedError
 from requorum.platforms.ansible.inventory import Inventory

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from requorum.facts import manifest
+from requorum.facts.containers import manifest
 from requorum.parsing.bounded_yaml import without_tabs
 from requorum.platforms.ansible.inventory import Inventory
 from requorum.platforms.openshift import config as master_config

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from requorum.facts import manifest
+from requorum.facts.containers import manifest
 from requorum.platforms.ansible import yaml as ansible_yaml
 from requorum.platforms.ansible.groups import MalformedError
 from requorum.platforms.openshift import config

@@ -17,8 +17,8 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.facts.client_host import with_clients
-from requorum.facts.manifest import SAVED_MANIFEST
-from requorum.facts.runtime import ASIDE, LOG, MANIFEST, PARKED
+from requorum.facts.containers.manifest import SAVED_MANIFEST
+from requorum.facts.deployment.runtime import ASIDE, LOG, MANIFEST, PARKED
 from requorum.operations.image_tools import remove_tools
 from requorum.platforms.openshift import config
 from requorum.platforms.openshift.facts import Master

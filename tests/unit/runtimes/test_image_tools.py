@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.runtime import MANIFEST, TOOLS
+from requorum.facts.deployment.runtime import MANIFEST, TOOLS
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.local_shell import stand_in
 from tests.unit.runtimes.test_changes import HOST, Rooted

@@ -10,9 +10,9 @@ import pytest
 from requorum import operations
 from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_joinable, unknown_version_notes
 from requorum.diagnosis.preflight.start_failures import down_reasons
+from requorum.facts.deployment.runtime import ASIDE, PARKED
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import ASIDE, PARKED
-from requorum.facts.service import Unit
+from requorum.facts.machine.service import Unit
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 from tests.unit.builders import emptied, facts, healthy, machine, name
 from tests.unit.pods import POD, container_unit, pod_unit

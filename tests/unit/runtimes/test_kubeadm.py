@@ -10,12 +10,12 @@ import pytest
 from requorum.changes import Change
 from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.engine.roles import Role
-from requorum.facts import manifest
-from requorum.facts.api import Member
+from requorum.facts.containers import manifest
+from requorum.facts.containers.pod import Pod
+from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline
-from requorum.facts.pod import Pod
-from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.state.api import Member
 from requorum.operations import etcd, fence
 from requorum.runtimes.registry import runtime_of
 from requorum.runtimes.static_pod.probe import remove_probe

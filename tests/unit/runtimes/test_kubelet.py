@@ -11,8 +11,8 @@ import pytest
 from requorum.changes import ChangeFailedError
 from requorum.changes.backup import SavePodLog
 from requorum.etcd.config.manifest import with_force
-from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.process import IS_RUNNING
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.machine.process import IS_RUNNING
 from requorum.runtimes.static_pod.kubelet import POD_PROCESSES, ReturnManifest, RunPod, StopPod
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, Said

@@ -8,9 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.facts import machine, preamble
-from requorum.facts.image_files import IMAGE_FILES, MOUNT_STEM
-from requorum.facts.runtime import KUBELET, TOOLS
+from requorum.facts.deployment import preamble
+from requorum.facts.deployment.image_files import IMAGE_FILES, MOUNT_STEM
+from requorum.facts.deployment.runtime import KUBELET, TOOLS
+from requorum.facts.machine import system as machine
 from requorum.runtimes.image_tools import ExtractTools
 from tests.unit import builders as b
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError
-from requorum.facts.manifest import SAVED_MANIFEST
-from requorum.facts.pod import Pod
-from requorum.facts.runtime import MANIFEST
+from requorum.facts.containers.manifest import SAVED_MANIFEST
+from requorum.facts.containers.pod import Pod
+from requorum.facts.deployment.runtime import MANIFEST
 from requorum.runtimes.static_pod.changes import AwaitPod, SaveManifest
 from tests.unit.builders import facts
 from tests.unit.pods import POD, pod_unit

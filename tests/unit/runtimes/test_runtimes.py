@@ -19,13 +19,13 @@ from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config import env_file
-from requorum.facts import manifest
 from requorum.facts.client_host import with_clients
+from requorum.facts.containers import manifest
+from requorum.facts.containers.manifest import SAVED_MANIFEST
+from requorum.facts.containers.pod import Pod
+from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
-from requorum.facts.pod import Pod
-from requorum.facts.runtime import ASIDE, MANIFEST, PARKED
 from requorum.operations.backup import BackupPaths
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master

@@ -14,8 +14,8 @@ from requorum.changes.files import AssembleFile
 from requorum.changes.service import StartEtcd
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.unit_force import last_drop_in
+from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import RuntimeFacts
 from requorum.runtimes.registry import runtime_of
 from tests.unit.builders import facts
 from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, parsed, unit, variables

@@ -11,9 +11,9 @@ from requorum.diagnosis.assessment.means import Means, Shortfall
 from requorum.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import Crash, unreadable
-from requorum.facts.activity import State
-from requorum.facts.nearby_data import NearbyData
-from requorum.facts.v2_api import parse
+from requorum.facts.machine.activity import State
+from requorum.facts.machine.nearby_data import NearbyData
+from requorum.facts.state.v2_api import parse
 from tests.unit.builders import (
     conf,
     data,

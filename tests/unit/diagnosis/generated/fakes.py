@@ -33,10 +33,10 @@ from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
-from requorum.facts import ports
-from requorum.facts.activity import Activity
-from requorum.facts.api import Api, Hash, Member, MemberList, Status
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.machine.activity import Activity
+from requorum.facts.network import ports
+from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.remote import Remote

@@ -11,8 +11,8 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.config.model import Launch
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.machine.process import Process
 from requorum.facts.marker import Marker
-from requorum.facts.process import Process
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     DEAF,

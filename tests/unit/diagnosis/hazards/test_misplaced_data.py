@@ -14,7 +14,7 @@ from requorum.diagnosis.verdict.survivor import candidates
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.facts.host import HostFacts
-from requorum.facts.nearby_data import NearbyData
+from requorum.facts.machine.nearby_data import NearbyData
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import (
     STOPPED,

@@ -20,10 +20,10 @@ from requorum.diagnosis.preflight.certificates import (
 from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
-from requorum.facts import ca
-from requorum.facts.ca import Ca
-from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.host import HostFacts
+from requorum.facts.pki import ca
+from requorum.facts.pki.ca import Ca
+from requorum.facts.pki.certificate_requests import CertificateRequests
 from tests.unit.builders import (
     conf,
     emptied,

@@ -21,7 +21,7 @@ from requorum.diagnosis.preflight.hosts import (
 from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
-from requorum.facts.service import MANAGER
+from requorum.facts.machine.service import MANAGER
 from requorum.problems import Problem
 from tests.unit.builders import (
     STOPPED,

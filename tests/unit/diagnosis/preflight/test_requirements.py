@@ -17,11 +17,13 @@ from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, datab
 from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.restore.versions import check_restore_tool, restore_tool_version
-from requorum.facts import manifest, requirements, shell
-from requorum.facts.certificates import CertificateFile, Certificates
+from requorum.facts import shell
+from requorum.facts.containers import manifest
+from requorum.facts.containers.pod import Pod
 from requorum.facts.host import HostFacts
-from requorum.facts.pod import Pod
-from requorum.facts.requirements import Denied, Disk, Provisions
+from requorum.facts.machine import requirements
+from requorum.facts.machine.requirements import Denied, Disk, Provisions
+from requorum.facts.pki.certificates import CertificateFile, Certificates
 from requorum.problems import Problem
 from tests.unit.builders import emptied, healthy, leaderless, machine, stopped
 from tests.unit.made_certificates import certificate

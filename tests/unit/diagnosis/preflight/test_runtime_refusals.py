@@ -11,7 +11,7 @@ from requorum.diagnosis.health import check_starts_at_boot
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.facts.runtime import ASIDE, MANIFEST, RuntimeFacts
+from requorum.facts.deployment.runtime import ASIDE, MANIFEST, RuntimeFacts
 from tests.unit.builders import STOPPED, data, emptied, facts, inventory, machine, name, process, survey, unit
 
 

@@ -16,10 +16,10 @@ from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.facts import marker as markers
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.machine.nearby_data import NearbyData
 from requorum.facts.marker import Marker, Restore, RestoredMember
-from requorum.facts.nearby_data import NearbyData
 from requorum.facts.restore import STAGING_PREFIX, Stage
-from requorum.facts.v2_api import V2
+from requorum.facts.state.v2_api import V2
 from requorum.inventory import Inventory
 from tests.unit.builders import (
     THREE,

@@ -12,10 +12,10 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.stopped import exit_key
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.survey.leaderless import should_have_leader
-from requorum.facts import open_files
-from requorum.facts.activity import Activity, State
 from requorum.facts.host import HostFacts
-from requorum.facts.peers import Link, Outcome
+from requorum.facts.machine import open_files
+from requorum.facts.machine.activity import Activity, State
+from requorum.facts.network.peers import Link, Outcome
 from requorum.inventory.decisions import with_decisions
 from requorum.procedures.start import StartRepair
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey

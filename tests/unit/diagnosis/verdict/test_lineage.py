@@ -16,9 +16,9 @@ from requorum.diagnosis.verdict.lineage import (
 )
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker
+from requorum.facts.state.api import Member
 from requorum.operations.etcd import restore_wal_for_rejoin
 from tests.unit.builders import (
     FIVE,

@@ -10,8 +10,8 @@ import pytest
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import FIVE, data, emptied, inventory, leaderless, members, name, node, survey, unreachable

@@ -14,9 +14,9 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import find_stale_members
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, line_of
+from requorum.facts.state.api import Member
 from tests.unit.builders import (
     FIVE,
     THREE,

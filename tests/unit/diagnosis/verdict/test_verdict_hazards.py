@@ -11,8 +11,8 @@ from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.api import Status
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Status
 from tests.unit.builders import (
     FIVE,
     STOPPED,

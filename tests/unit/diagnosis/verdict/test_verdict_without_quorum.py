@@ -12,8 +12,8 @@ from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from tests.unit.builders import (
     FIVE,

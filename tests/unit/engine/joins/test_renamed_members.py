@@ -9,8 +9,8 @@ from typing import cast
 import pytest
 
 from requorum.engine.run import Run
-from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.state.api import Member
 from requorum.procedures.histories import HistoryRepair
 from tests.unit.builders import client, emptied, healthy, member, name
 

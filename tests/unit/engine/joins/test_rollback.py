@@ -16,8 +16,8 @@ from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.facts.api import Member, MemberList
 from requorum.facts.marker import Marker
+from requorum.facts.state.api import Member, MemberList
 from requorum.remote import UnreachableError
 from tests.unit.builders import (
     CLUSTER,

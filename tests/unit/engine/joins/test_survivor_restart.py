@@ -17,8 +17,8 @@ from requorum.engine.joins.survivor_restart import can_restart_last
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.config.unit_force import ENVIRONMENT
+from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.runtime import RuntimeFacts
 from requorum.operations.etcd import force_new_cluster
 from tests.unit.builders import (
     conf,

@@ -14,7 +14,7 @@ from requorum.engine.replay.sources import Replay, Sources
 from requorum.engine.snapshots.file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.api import Api
+from requorum.facts.state.api import Api
 from requorum.inventory.model import Backup
 from requorum.problems import Problem
 from requorum.remote import RemoteError

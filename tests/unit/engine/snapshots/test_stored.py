@@ -21,7 +21,7 @@ from requorum.engine.backups.configuration import write_for_host
 from requorum.engine.backups.encryption import parse_recipients
 from requorum.engine.snapshots import search, unpack
 from requorum.engine.snapshots.source import Outcome, SnapshotSource
-from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.inventory.problem import quoted
 from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.location import S3Url

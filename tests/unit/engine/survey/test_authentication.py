@@ -21,10 +21,10 @@ from requorum.engine.joins import join
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.auth_store import AuthStore, User
-from requorum.facts import login
-from requorum.facts.api import STATUS_COMMAND
-from requorum.facts.ca import public_pem
-from requorum.facts.v2_api import V2
+from requorum.facts.pki.ca import public_pem
+from requorum.facts.state import login
+from requorum.facts.state.api import STATUS_COMMAND
+from requorum.facts.state.v2_api import V2
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError
 from requorum.remote.credentials import Secret

@@ -10,7 +10,7 @@ from typing import cast
 import pytest
 
 from requorum.engine.survey.surveyor import Surveyor
-from requorum.facts import pod
+from requorum.facts.containers import pod
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote
 from tests.unit.builders import emptied, machine, name

@@ -15,8 +15,10 @@ import pytest
 
 from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError
 from requorum.etcd.storage import raft_snapshot
-from requorum.facts import activity, crash, leader_loss, peers
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
+from requorum.facts.machine import activity
+from requorum.facts.network import peers
+from requorum.facts.state import crash, leader_loss
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote import Output

@@ -12,8 +12,8 @@ from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts, with_clients
+from requorum.facts.deployment.runtime import Kind, RuntimeFacts
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
-from requorum.facts.runtime import Kind, RuntimeFacts
 from requorum.platforms.flannel import fixture
 from requorum.platforms.flannel.changes import RestartFlannel
 from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, PROCESS, SERVED, UNKNOWN, Flannel, Lease

@@ -15,9 +15,9 @@ from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
 from requorum.engine.survey.coverage import unreadable_hosts
 from requorum.facts.client_host import ClientHostFacts, with_clients
+from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RepairWork
-from requorum.facts.runtime import RuntimeFacts
 from requorum.platforms.kubernetes import manifest
 from requorum.platforms.kubernetes.components import API, COMPONENTS
 from requorum.platforms.kubernetes.facts import ControlPlaneHost

@@ -11,7 +11,7 @@ import pytest
 
 from lab import pods
 from requorum.changes import ChangeFailedError
-from requorum.facts.runtime import PODS
+from requorum.facts.deployment.runtime import PODS
 from requorum.platforms.openshift import api as master_api
 from requorum.platforms.openshift import facts as openshift_facts
 from requorum.platforms.openshift.changes import RestartMaster

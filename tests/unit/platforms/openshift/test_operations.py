@@ -20,8 +20,8 @@ from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
+from requorum.facts.deployment.runtime import ASIDE
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
-from requorum.facts.runtime import ASIDE
 from requorum.inventory import HostGroup, Inventory, PlainHost
 from requorum.operations.marker import marker_for
 from requorum.platforms.endpoint_list import SaveOriginal

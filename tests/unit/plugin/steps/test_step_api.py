@@ -14,7 +14,7 @@ import pytest
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.records import WaitBegan
 from requorum.engine.run import Run
-from requorum.facts.activity import ERRORS_COMMAND
+from requorum.facts.machine.activity import ERRORS_COMMAND
 from requorum.plugin.steps import full_disks, waiting
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step

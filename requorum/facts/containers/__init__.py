@@ -1,0 +1,1 @@
+"""Containers, Compose projects and static pods."""

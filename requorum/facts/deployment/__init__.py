@@ -1,0 +1,1 @@
+"""How a host runs etcd, and where its settings come from."""

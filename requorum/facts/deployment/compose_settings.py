@@ -1,0 +1,283 @@
+"""Ask Compose for the settings of a member, and find out what re-creating its container would change.
+
+Compose's output and its errors may contain the secrets of any service, so neither is recorded.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from requorum.etcd.config.compose import rendered
+from requorum.etcd.config.compose.differences import changed_mounts, existing_mounts, find_differences
+from requorum.etcd.config.compose.project import Created, Difference, Project
+from requorum.etcd.config.compose.rendered import Rendered
+from requorum.etcd.config.compose.source import ComposeSource
+from requorum.etcd.config.model import CLIENT_PORT, ConfigError, ConfigSource, EtcdConfig, MissingFileError, host_path
+from requorum.etcd.config.volumes import Volume
+from requorum.facts.containers.docker import ENGINE
+from requorum.facts.deployment import config_files, container_engine
+from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
+from requorum.problems import Problem
+
+
+def read_settings(host: str, project: Project, created: Created | None, files: Files) -> EtcdConfig:
+    """Return the settings of a service. `created` is its container, if it has one.
+
+    Raises DiscoveryError, or UnreadFileError, after which the caller adds what it asks for to `files` and calls again.
+    """
+    if "compose" not in files.answers:
+        paths = (*project.files, *(project.env_files or [f"{project.directory}/.env"]))
+        raise UnreadFileError(*paths, questions=_ask_compose(project) + (_ask_image(created.image) if created else ""))
+    _refuse_portainer(host, project, files)
+    try:
+        if missing := [path for path in (*project.files, *project.env_files) if path not in files.texts]:
+            raise MissingFileError(missing[0], f"The Compose project {project.name}")
+        _require_compose(host, files)
+        volumes = container_engine.volumes_in(files)
+        service = _rendered(project, files, volumes)
+        names = [one.volume for one in service.mounts if one.volume]
+        container_engine.ask_volumes("docker", names, files)
+        if not created:  # A container that was found confirms the data root.
+            container_engine.require_located(host, "docker", names, files)
+        image, mounts = _image(service.image, created, files), created.mounts if created else ()
+        source = ComposeSource(project, service, image, mounts, files.answers.get("home", ""), named_volumes=volumes)
+        _require_read(host, files, source.wanted(files.texts))
+        try:
+            source = _confirmed(source, files.texts)
+        except MissingFileError as error:
+            _require_same_mounts(host, source, created, [error.path])
+            raise
+        conf = source.parse(files.texts)
+        _require_lasting_data(host, source, conf, created)
+        _require_same_mounts(host, source, created, (*conf.referenced_files, *conf.texts))
+        _require_client_port(host, source, conf)
+        if created:
+            problems = _check_same_image(host, source, created)
+            if problems:  # The running etcd has the defaults of its own image.
+                source = replace(source, image=_image(created.image_id or created.image, created, files))
+            differences = tuple(find_differences(source, created, files.texts))
+            conf = replace(source, image_problems=problems, differences=differences).parse(files.texts)
+    except MissingFileError as error:
+        _require_read(host, files, [error.path])
+        remedy = "Restore the file. If the project has moved, re-create etcd's container from its new directory."
+        raise DiscoveryError(Problem("config-missing", host, str(error), remedy)) from None
+    except ConfigError as error:
+        summary = f"The settings of the Compose service {project.service} cannot be determined: {error}"
+        remedy = f"This shows how Compose reads the project:\n  docker compose {project.options()} config"
+        raise DiscoveryError(Problem("config-unreadable", host, summary, remedy)) from None
+    return conf
+
+
+def command(source: ConfigSource) -> str:
+    """Return the command that reads the files of any source again. Compose is asked only if its files have changed."""
+    paths = config_files.paths_of(source)
+    if not isinstance(source, ComposeSource):
+        return config_files.command(paths)
+    is_same = f'[ "$(cat -- {shlex.join(paths)} 2>/dev/null | sha256sum)" = "{source.confirmed}  -" ]'
+    return config_files.command(paths, f"{is_same} || {{\n{_ask_compose(source.project)}}}\n")
+
+
+def updated(source: ConfigSource, files: Files) -> ConfigSource | None:
+    """Return a source after the output of `command`; None if it has to be discovered again. Raises ConfigError."""
+    if not isinstance(source, ComposeSource) or "compose" not in files.answers:
+        return source
+    service = _rendered(source.project, files, source.named_volumes)
+    return _confirmed(replace(source, rendered=service), files.texts) if service == source.rendered else None
+
+
+def _ask_compose(project: Project) -> str:
+    # Reading the files needs no daemon, and a connection to docker.socket would start one that is stopped.
+    return f"""{ENGINE}
+said=$(timeout 25 {project.command(is_offline=True)} config --format json {shlex.quote(project.service)} 2>/dev/null) || {{
+  said=
+  docker compose version > /dev/null 2>&1 || answer no-plugin "$(docker-compose version --short 2>/dev/null)"
+}}
+answer compose "$said"; answer home "$HOME"
+"""
+
+
+def _ask_image(image: str) -> str:
+    inspect = f"ask_docker image inspect -f '{{{{json .}}}}' -- {shlex.quote(image)} 2>/dev/null"
+    return f'answer {shlex.quote(f"image {image}")} "$(docker_is_up && {inspect})"\n'
+
+
+def _refuse_portainer(host: str, project: Project, files: Files) -> None:
+    """Raise DiscoveryError if the project's paths are those inside Portainer's container, and the host has no copy."""
+    paths = (*project.files, *project.env_files)
+    if not re.match(r"/data/compose/\d+(/|$)", project.directory):
+        return
+    _require_read(host, files, paths)
+    if project.files and all(path in files.texts for path in paths):
+        return
+    directory = shlex.quote(project.directory)
+    summary = (
+        f"The Compose project {project.name} is a stack of Portainer. Its files are in {project.directory} inside "
+        "Portainer's container, and Requorum needs them on the host."
+    )
+    remedy = (
+        "Copy them to the same path on this host. If Portainer's container runs here and is named portainer, run:\n"
+        f"  mkdir -p {directory} && docker cp portainer:{directory}/. {directory}\n"
+    )
+    if not project.files:
+        remedy += (
+            f"The container names no files, so re-create it from the copy:\n{_recreate(project)} --force-recreate\n"
+        )
+    remedy += "Do not redeploy the stack during a recovery. Afterwards, enter any change to the copy in Portainer."
+    raise DiscoveryError(Problem("config-missing", host, summary, remedy))
+
+
+def _require_compose(host: str, files: Files) -> None:
+    if (version := files.answers.get("no-plugin")) is not None:
+        found = f"only the separate program docker-compose {version}" if version else "no `docker compose`"
+        summary = f"etcd is a Compose service, but the host has {found}. Requorum needs the plugin, version 2 or later."
+        remedy = (
+            "Install Compose as a plugin of Docker. It reads the same files, and installing it restarts no container. "
+            "This must then work as root:\n  docker compose version"
+        )
+        raise DiscoveryError(Problem("compose-missing", host, summary, remedy))
+
+
+def _require_read(host: str, files: Files, paths: Iterable[str]) -> None:
+    for path in paths:
+        if path not in files:
+            raise UnreadFileError(path)
+        if path in files.unreadable:
+            raise unreadable_file(host, path, files.unreadable[path])
+
+
+def _rendered(project: Project, files: Files, volumes: Mapping[str, Volume]) -> Rendered:
+    if not files.answers["compose"]:
+        raise ConfigError(f"`docker compose config {project.service}` fails for {', '.join(project.files)}.")
+    return rendered.parse(files.answers["compose"], project, volumes)
+
+
+def _confirmed(source: ComposeSource, texts: Mapping[str, str]) -> ComposeSource:
+    content = "".join(source.parse(texts).texts.values()).encode("utf-8", "surrogateescape")
+    source.confirm(texts)
+    return replace(source, confirmed=hashlib.sha256(content).hexdigest())
+
+
+def _image(name: str, created: Created | None, files: Files) -> Created:
+    """Return the defaults of an image. While Docker is stopped, they are inferred from the container."""
+    answer = files.answers.get(f"image {name}")
+    if answer is None:
+        raise UnreadFileError(questions=ENGINE + _ask_image(name))
+    try:
+        found = json.loads(answer)
+    except ValueError:
+        return replace(created, image_id="") if created else Created()
+    config = found.get("Config") or {}
+    return Created(
+        image=name,
+        entrypoint=tuple(config.get("Entrypoint") or ()),
+        command=tuple(config.get("Cmd") or ()),
+        environment=dict(pair.partition("=")[::2] for pair in config.get("Env") or ()),
+        directory=config.get("WorkingDir", ""),
+        image_id=found.get("Id", ""),
+        user=config.get("User", ""),
+    )
+
+
+def _check_same_image(host: str, source: ComposeSource, created: Created) -> tuple[Problem, ...]:
+    """Return a problem if the next container would have another image, which could upgrade etcd unnoticed."""
+    service, next_id = source.rendered, source.image.image_id
+    is_same = next_id == created.image_id if next_id and created.image_id else service.image == created.image
+    if is_same:
+        return ()
+    if service.image == created.image:
+        return (container_engine.moved_tag(host, "docker", service.container, created.image, created.image_id),)
+    summary = f"The container {service.container} has the image {created.image}, but its files name {service.image}."
+    remedy = (
+        f"A recovery re-creates the container. To keep etcd's version, first name {created.image} in "
+        f"{source.project.files[-1]} or its `.env`.\n"
+        f"If you want the other image, run this on one host at a time:\n{_recreate(source.project)}"
+    )
+    return (Problem("settings-not-applied", host, summary, remedy),)
+
+
+def not_applied(host: str, source: ComposeSource, differences: Iterable[Difference], *, starts: bool) -> Problem:
+    """Return the problem that the next container would differ. `starts` says whether the advice may start etcd."""
+    project = source.project
+    summary = f"Re-creating the container {source.rendered.container} would change {'; '.join(one.text for one in differences)}."
+    env_file = (f"{project.directory}/.env", *project.env_files)[-1]
+    how = "on one host at a time" if starts else "which leaves etcd stopped, and rerun before you go on to another host"
+    remedy = (
+        f"If the container is right, correct {' or '.join(project.files)}. Write out a path that begins with `~`, and "
+        f"add the variables that came from your shell to {env_file}.\n"
+        f"If the files are right, re-create the container, {how}:\n"
+        f"  docker compose {project.options()} up {'-d' if starts else '--no-start'} --no-deps --force-recreate "
+        f"{shlex.quote(project.service)}"
+    )
+    return Problem("settings-not-applied", host, summary, remedy)
+
+
+def _require_same_mounts(host: str, source: ComposeSource, created: Created | None, paths: Sequence[str]) -> None:
+    """Raise DiscoveryError if one of these files of the host is not the one that the existing container has mounted."""
+    changed = changed_mounts(source, created) if created else {}
+    folders = tuple(f"{path}/" for path, target in source.volumes if target in changed)
+    if any(f"{path}/".startswith(folders) for path in paths):
+        raise DiscoveryError(not_applied(host, source, changed.values(), starts=False))
+
+
+def _require_client_port(host: str, source: ComposeSource, conf: EtcdConfig) -> None:
+    """Raise DiscoveryError if the host cannot query its member, which would then seem to have no quorum."""
+    service, project = source.rendered, source.project
+    if service.is_isolated and not any(one.published in conf.client_ports for one in service.ports):
+        port = min(conf.client_ports, default=CLIENT_PORT)
+        summary = f"The Compose service {project.service} has no fixed port on the host at which etcd can be queried."
+        remedy = (
+            f'Add "127.0.0.1:{port}:{port}" to its `ports`, then run this on one host at a time:\n{_recreate(project)}\n'
+            "A service that has only macvlan or ipvlan networks also needs a bridge network to publish a port."
+        )
+        raise DiscoveryError(Problem("port-not-published", host, summary, remedy))
+
+
+def _recreate(project: Project) -> str:
+    return f"  docker compose {project.options()} up -d --no-deps {shlex.quote(project.service)}"
+
+
+def _require_lasting_data(host: str, source: ComposeSource, conf: EtcdConfig, created: Created | None) -> None:
+    """Raise DiscoveryError unless the existing container and the next one keep etcd's data in one place on the host."""
+    service, project = source.rendered, source.project
+    recreate = _recreate(project)
+    start = source.start_of(created, conf.texts) if created else None
+    mounts = existing_mounts(source, created) if created else []
+    has_wal_dir = conf.get("wal-dir") or (start and start.values.get("wal-dir"))
+    for setting in ("data-dir", "wal-dir") if has_wal_dir else ("data-dir",):
+        inside = conf.file_for_etcd(setting)
+        now = later = host_path(inside, source.volumes)
+        if start and (setting == "data-dir" or start.values.get(setting)):
+            inside = start.command.resolve(start.values.get(setting) or f"{start.values.get('name', 'default')}.etcd")
+            now = host_path(inside, mounts)
+        if not now:
+            name, place = shlex.quote(service.container), inside or "its data directory"
+            summary = f"etcd keeps its data in {place}, which is in no bind mount or local volume of its container."
+            remedy = (
+                f"Mount a directory or a named volume at {place} in {project.files[-1]}. A removed container may have "
+                "left its data in one of these volumes:\n  docker volume ls --filter dangling=true"
+            )
+            if created:
+                summary += " A recovery re-creates the container, which may destroy that data."
+                remedy = (
+                    "Do not remove the container. Unless the data is in a tmpfs, stop etcd and copy the data to a new "
+                    f"directory, on one host at a time:\n  docker stop {name}\n"
+                    f"  docker cp -a {name}:{shlex.quote(inside)} DIRECTORY\n"
+                    f"Mount that directory at {place} in {project.files[-1]}, then re-create the container:\n{recreate}"
+                )
+            raise DiscoveryError(Problem("data-in-container", host, summary, remedy))
+        if now != later:
+            summary = (
+                f"The container {service.container} keeps etcd's data in {now}, but one that is created from "
+                f"{', '.join(project.files)} would use {later or 'no volume'}."
+            )
+            remedy = (
+                "If the container is right, correct the files. Write out a path that depends on `~` or on a variable of "
+                f"your shell.\nIf the files are right, re-create the container:\n{recreate}"
+            )
+            raise DiscoveryError(Problem("settings-not-applied", host, summary, remedy))

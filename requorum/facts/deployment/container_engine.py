@@ -1,0 +1,109 @@
+"""Ask Docker or Podman where its named volumes are, and whether a container's image is still the one with that name.
+
+A wrong guess at a volume's path would make a stopped member look empty. The configured data root is therefore used only
+if the engine cannot be asked. The questions are for `config_files.command`.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterable
+
+from requorum.etcd.config.docker import STORAGE_CONF
+from requorum.etcd.config.volumes import Volume, directory_of
+from requorum.facts.containers.docker import DOCKER, ENGINE, START_ALONE
+from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError
+from requorum.problems import Problem
+
+_FUNCTIONS = rf"""{ENGINE}
+hangs=
+ask_engine() {{  # Without {DOCKER}, `docker` comes from a snap or is Podman.
+  [ -z "$hangs" ] || return 1
+  [ $engine = podman ] || docker_is_up || [[ $(systemctl show {DOCKER} -p LoadState) == *=not-found ]] || return 1
+  timeout -k 1 10 $engine "$@" 2>/dev/null
+}}
+configured_podman_root() {{
+  local root
+  root=$(sed -nE "s/^\s*graphroot\s*=\s*[\"']([^\"']+).*/\1/p" {STORAGE_CONF} 2>/dev/null)
+  echo "${{root:-/var/lib/containers/storage}}"
+}}
+ask_volume() {{  # answers with the state, the default path and the description of volume $1, one on each line
+  local state=reported root= said
+  said=$(ask_engine volume inspect -f '{{{{json .}}}}' -- "$1") || {{
+    [ $? -lt 124 -o $? = 125 ] || hangs=yes
+    state=absent said=
+    root=$(ask_engine info -f '{{{{.DockerRootDir}}}}/volumes') || root=$(ask_engine info -f '{{{{.Store.VolumePath}}}}')
+    [[ $root == /*/* ]] || {{
+      root=$(configured_${{engine}}_root)/volumes state=unknown
+      [ ! -d "$root/$1" ] || state=stored said=$(cat "$root/$1/opts.json" 2>/dev/null)
+    }}
+  }}
+  answer "volume $1" "$state"$'\n'"$root/$1/_data"$'\n'"$said"
+}}
+"""
+
+
+def ask_volumes(engine: str, names: Iterable[str], files: Files) -> None:
+    """Raise UnreadFileError unless the engine has been asked about these volumes."""
+    if calls := "".join(f"ask_volume {shlex.quote(one)}\n" for one in names if f"volume {one}" not in files.answers):
+        raise UnreadFileError(questions=f"engine={engine}{_FUNCTIONS}{calls}")
+
+
+def volumes_in(files: Files) -> dict[str, Volume]:
+    """Return the volumes that the engine has been asked about, by name."""
+    answers = files.answers.items()
+    return {topic.removeprefix("volume "): _volume(text) for topic, text in answers if topic.startswith("volume ")}
+
+
+def _volume(answer: str) -> Volume:
+    state, path, description = answer.split("\n", 2)
+    try:
+        found = json.loads(description or "{}")
+        stored = {"device": found.get("MountDevice", ""), "o": found.get("MountOpts", "")}
+    except (ValueError, AttributeError):
+        return Volume("")
+    path = found.get("Mountpoint", "") if state == "reported" else path
+    directory = directory_of(path, found.get("Driver") or "local", found.get("Options") or stored)
+    return Volume(directory, exists=state in ("reported", "stored"))
+
+
+def require_located(host: str, engine: str, names: Iterable[str], files: Files) -> None:
+    """Raise DiscoveryError if the engine did not answer, and a volume is not under its configured data root either."""
+    for name in names:
+        state, path, _ = files.answers[f"volume {name}"].split("\n", 2)
+        if state == "unknown":
+            summary = (
+                f"{engine.title()} does not respond, and the volume {name} was not found at {path}. "
+                "Requorum cannot tell whether this member has data."
+            )
+            remedy = f"This must work for the user that Requorum runs commands as:\n  {engine} volume ls"
+            if engine == "docker":
+                remedy = f"If Docker is stopped, start it without the units that it wants:\n  {START_ALONE}\n{remedy}"
+            raise DiscoveryError(Problem("volume-not-located", host, summary, remedy))
+
+
+def check_tag(host: str, engine: str, container: str, image: str, files: Files) -> tuple[Problem, ...]:
+    """Return a problem if a container was created from `image`, which now names another one. Raises UnreadFileError."""
+    if "container image" not in files.answers:
+        raise UnreadFileError(
+            questions=f"""engine={engine}{_FUNCTIONS}
+answer 'container image' "$(ask_engine container inspect -f '{{{{.Config.Image}}}} {{{{.Image}}}}' -- {shlex.quote(container)} &&
+  ask_engine image inspect -f '{{{{.Id}}}}' -- {shlex.quote(image)})"
+"""
+        )
+    match files.answers["container image"].split():
+        case [name, now, later] if now != later and f"/{name}".endswith((f"/{image}", f"/{image}:latest")):
+            return (moved_tag(host, engine, container, name, now),)
+    return ()
+
+
+def moved_tag(host: str, engine: str, container: str, image: str, image_id: str) -> Problem:
+    """Return the problem that an image was pulled, and the next start would change etcd's version unnoticed."""
+    summary = f"{image} now names another image than the one that the container {container} has."
+    remedy = (
+        "A recovery re-creates the container. To keep etcd's version, first give the name back to that image:\n"
+        f"  {engine} tag {shlex.join((image_id, image))}"
+    )
+    return Problem("settings-not-applied", host, summary, remedy)

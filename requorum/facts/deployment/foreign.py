@@ -1,0 +1,127 @@
+"""Recognize an etcd that Requorum must leave to another tool, and say which tool that is.
+
+What is found here explains a host without a member of a supported kind. It never overrules such a member: k3s may use an
+external etcd on its own host, and any host may have an old container.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from requorum.facts.containers.docker import Container, members
+from requorum.facts.deployment.discovery import Discovered
+from requorum.problems import Problem
+
+_DISTRIBUTIONS = {"k3s": ("k3s", "k3s.service"), "rke2": ("RKE2", "rke2-server.service")}
+"""The name and the server's unit of each distribution of Kubernetes, by its program."""
+_ORCHESTRATORS = {
+    "io.rancher.rke.container.name": (
+        "RKE",
+        "Restore a snapshot with RKE:\n  rke etcd snapshot-restore --name SNAPSHOT",
+    ),
+    "com.docker.swarm.service.name": (
+        "Docker Swarm",
+        "Stop the services with `docker service scale`, and follow etcd's own disaster recovery guide.",
+    ),
+}
+"""The name of each program that manages containers, and how its etcd is recovered, by the label that it sets."""
+
+BY_HAND = "etcd's own disaster recovery guide, which uses `etcdutl snapshot restore`"
+_OTHER_UNIT = "If a systemd unit runs the member that you mean, name it with `unit` in the inventory or `init --unit`."
+_STARTS_CONTAINER = re.compile(
+    r"^ExecStart=.*\b((?:docker|podman) (?:start|kube play|play kube))\b.*etcd", re.MULTILINE
+)
+_CONTAINER_GROUP = re.compile(r"^(?!.*/user@).*/(docker|libpod|nerdctl)[-/]")
+"""Rootless Podman has a refusal of its own."""
+
+COMMAND = rf"""#: look for an etcd that another tool manages
+for unit in {" ".join(unit for _, unit in _DISTRIBUTIONS.values())}; do
+  name=${{unit%%[-.]*}}
+  for path in /var/lib/rancher/$name/server/db/etcd/member /etc/systemd/system/$unit /usr/{{local/,}}lib/systemd/system/$unit; do
+    [ ! -e $path ] || echo "$name=$path"
+  done
+done
+# Podman's own commands would create its files on a host where it has never run.
+grep -hsoE '"image-name\\":\\"[^"\\]*/etcd[:@][^"\\]*' /var/lib/containers/storage/*-containers/*containers.json |
+  sed 's/.*"/podman=/'
+true
+"""
+"""Shell: prints the traces that `find_owner` needs besides those from discovery."""
+
+
+def _likely_members(found: Discovered) -> list[Container]:
+    """Return etcd's containers, without leftovers if there are others. A recovery stops a Compose service itself."""
+    every = members(found.containers, found.processes.values())
+    return [one for one in every if one.is_in_use] or [one for one in every if one.project] or every
+
+
+def sole_service(found: Discovered) -> Container | None:
+    """Return the container of a Compose service, if no other container may be the member."""
+    containers = _likely_members(found)
+    services = {one.project and (one.project.name, one.project.service) for one in containers}
+    return containers[0] if len(services) == 1 and containers[0].project else None
+
+
+def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
+    """Return what runs etcd on a host where no unit, static pod or Compose service does. `output` is that of `COMMAND`."""
+    traces: dict[str, list[str]] = {}
+    for key, _, value in (line.partition("=") for line in output.splitlines()):
+        traces.setdefault(key, []).append(value)
+    containers = _likely_members(found)
+    if program := next((one for one in _DISTRIBUTIONS if one in traces), ""):
+        return _distribution(host, program, traces[program])
+    for label, (name, remedy) in _ORCHESTRATORS.items():
+        if managed := [one for one in containers if label in one.labels]:
+            return Problem("etcd-managed-elsewhere", host, f"{name} manages etcd here: {_listed(managed)}.", remedy)
+    if len(containers) > 1:
+        summary = f"Several containers run etcd here: {_listed(containers)}. Requorum supports one member per host."
+        remedy = f"If they are members of one cluster, follow {BY_HAND}.\n{_OTHER_UNIT}"
+        return Problem("several-members-on-host", host, summary, remedy)
+    evidence = _listed(containers) or "; ".join(_other_containers(found, traces.get("podman", ())))
+    return _undescribed(host, evidence) if evidence else None
+
+
+def _listed(containers: Sequence[Container]) -> str:
+    return "; ".join(
+        f"{one.name} (image {one.created.image}, {'Docker is stopped' if one.status == 'unknown' else one.status})"
+        for one in containers
+    )
+
+
+def _other_containers(found: Discovered, images: Sequence[str]) -> list[str]:
+    """Describe the signs of a container that Docker does not list."""
+    units = [
+        f"{unit.name} uses `{start[1]}`"
+        for unit in found.candidates
+        for path in unit.files
+        if (start := _STARTS_CONTAINER.search(found.files.texts.get(path, "")))
+    ]
+    processes = [
+        f"process {pid} in {group}" for pid, group in found.processes.items() if _CONTAINER_GROUP.search(group)
+    ]
+    return units + ([f"Podman has a container of {image}" for image in images] or processes)
+
+
+def _distribution(host: str, program: str, paths: Sequence[str]) -> Problem:
+    name, unit = _DISTRIBUTIONS[program]
+    return Problem(
+        "etcd-managed-elsewhere",
+        host,
+        f"This is a server of {name}, which manages its own etcd. It has {' and '.join(paths)}.",
+        f"If quorum is lost, stop {unit} on every server, and run this on the one with the newest data:\n"
+        f"  {program} server --cluster-reset\n"
+        "Add `--cluster-reset-restore-path=SNAPSHOT` to restore a snapshot. The command says how the other servers rejoin.\n"
+        f"If {name} uses an external etcd, run Requorum on the hosts where that etcd is installed.",
+    )
+
+
+def _undescribed(host: str, evidence: str) -> Problem:
+    return Problem(
+        "container-undescribed",
+        host,
+        f"etcd is in a container that Requorum cannot create again with other settings: {evidence}.",
+        f"Use the tool that created the container, or follow {BY_HAND}. Do not remove the container: it may hold the data.\n"
+        "Requorum can recover it once a Compose file, a Quadlet `.container` file or a unit with `docker run` or "
+        f"`podman run` describes it, with the same data.\n{_OTHER_UNIT}",
+    )

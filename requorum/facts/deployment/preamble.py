@@ -1,0 +1,78 @@
+"""The shell variables through which commands learn a host's deployment and settings.
+
+No command parses etcd's configuration on the host. The survey interprets it on the control node and binds the result to
+the host's `Remote`, which exports it to every script.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Sequence
+
+from requorum.etcd.config.model import EtcdConfig, Launch
+from requorum.facts.containers.docker import project_of
+from requorum.facts.deployment.runtime import IMAGE_UNITS, TOOLS
+
+TLS_FILES = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
+"""The settings that name a certificate, key or CA bundle."""
+
+TRUE = ("1", "t", "T", "TRUE", "true", "True")
+"""The values that etcd reads as true, following Go's strconv.ParseBool."""
+
+_COMM_LENGTH = 15
+"""How much of a program's name the kernel shows in /proc/PID/comm."""
+
+
+def variable_of(setting: str) -> str:
+    """Return the variable that carries a setting, such as `etcd_peer_cert_file`. etcd ignores lower-case names."""
+    return f"etcd_{setting.replace('-', '_')}"
+
+
+def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours: Sequence[str] = ()) -> dict[str, str]:
+    """Return the variables for one host. They are visible in its process list, so they contain only names, paths and URLs.
+
+    Args:
+        conf: The effective settings, if they could be read.
+        unit: The systemd unit that runs etcd.
+        bin_dir: The directory of etcd's programs, if the inventory gives it.
+        neighbours: The units whose etcd processes are not the member's.
+    """
+    found = {"etcd_unit": unit, "etcd_neighbours": " ".join(neighbours)}
+    found |= _programs(conf.launch if conf else None, bin_dir)
+    if (found["etcd_image"] or unit in IMAGE_UNITS) and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl
+        found["etcdctl_path"] = f"{TOOLS}/etcdctl"
+    if conf is not None:
+        force = conf.settings.get("force-new-cluster")
+        found |= {
+            "etcd_config_files": "\n".join(conf.texts),
+            "etcd_credentials": "\n".join(source for source, _ in conf.credentials),
+            "etcd_data_dir": conf.data_dir,
+            "etcd_wal_dir": conf.wal_dir,
+            "etcd_client_urls": ",".join(conf.local_client_urls),
+            "etcd_hosts": " ".join(map("=".join, conf.hosts)),
+            "etcd_forced_in": force.path if conf.launch and force and force.value in TRUE else "",
+            "etcd_auto_tls": "yes" if conf.get("auto-tls") in TRUE and not conf.get("cert-file") else "",
+            **{variable_of(setting): conf.file(setting) for setting in TLS_FILES},
+        }
+    if project := project_of(conf):
+        found |= {
+            "etcd_compose_project": project.name,
+            "etcd_compose_service": project.service,
+            "etcd_compose_directory": project.directory,
+        }
+    return {name: value for name, value in found.items() if value}
+
+
+def _programs(launch: Launch | None, bin_dir: str) -> dict[str, str]:
+    """Return what the unit starts, and where etcdctl and etcdutl are likely to be. `tool` checks that they are."""
+    executable = launch.executable if launch and not launch.image else ""
+    path = posixpath.join(bin_dir, executable) if executable else ""
+    directory = bin_dir or posixpath.dirname(path)
+    return {
+        "etcd_unit_type": launch.service_type if launch else "",
+        "etcd_image": launch.image if launch else "",
+        "etcd_container": launch.container if launch else "",
+        "etcd_path": path if path.startswith("/") else "",
+        "etcd_comm": posixpath.basename(executable)[:_COMM_LENGTH],
+        **{f"{name}_path": f"{directory}/{name}" for name in ("etcdctl", "etcdutl") if directory.startswith("/")},
+    }

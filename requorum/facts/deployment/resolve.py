@@ -1,0 +1,449 @@
+"""Work out which unit runs a host's member, and from which settings. Pure: `facts.deployment.discovery` supplies the material.
+
+A unit is chosen only if the choice is clear. Picking the wrong one would stop, or force, another cluster's etcd.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from requorum.etcd.config import env_file
+from requorum.etcd.config.compose.project import Project
+from requorum.etcd.config.manifest import ManifestSource
+from requorum.etcd.config.model import (
+    URL_SETTINGS,
+    ConfigError,
+    ConfigSource,
+    EtcdConfig,
+    Launch,
+    MissingFileError,
+    NotEtcdError,
+    host_path,
+)
+from requorum.etcd.config.traced import UNKNOWN
+from requorum.etcd.config.unit import UnitSource
+from requorum.facts.containers import compose_project
+from requorum.facts.containers import docker as containers
+from requorum.facts.containers.docker import DOCKER
+from requorum.facts.containers.pod_profile import KUBEADM
+from requorum.facts.containers.podman import rootless
+from requorum.facts.deployment import compose_settings, container_engine
+from requorum.facts.deployment.config_files import paths_of
+from requorum.facts.deployment.discovery import USUAL_DATA, Candidate, Discovered
+from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
+from requorum.facts.deployment.runtime import KUBELET, SERVICE
+from requorum.parsing.env_file import Dialect
+from requorum.problems import Problem
+
+_SET_UNIT = "Set `unit: {}` in the inventory, under `etcd` for all hosts or under this host in etcd.hosts."
+_IF_REPROVISIONED = (
+    "If the host was reprovisioned, install and configure etcd like on the other members, with its own name and "
+    "addresses. It will then join.\n"
+    "Or name it with `--lost` to go on without it. Any data left on its disks is then ignored and lost."
+)
+_IF_NODE_REINSTALLED = (
+    "If this kubeadm node was reinstalled, name it with `--lost` and rerun. When the cluster is back, "
+    "delete its Node object and add it again with `kubeadm join --control-plane`."
+)
+_IF_COMPOSE = (
+    "If Docker Compose runs etcd here and its container was removed, create the container again without starting it. "
+    "In the project's directory, with your usual options, run:\n  docker compose up --no-start --no-recreate"
+)
+_NAMES_ETCD = re.compile(r"""^\s*ExecStart\s*=(.*[\s/"'])?etcd([\s"'\\]|$)""", re.MULTILINE)
+_DIALECTS = {"service": Dialect.SYSTEMD, "container": Dialect.DOCKER, "static-pod": Dialect.SHELL}
+_MEMBER_SETTINGS = ("data-dir", "advertise-client-urls", "initial-advertise-peer-urls")
+"""A member sets at least one of these. A unit without any has lost its configuration file, or never had one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """How a host runs its member."""
+
+    unit: str
+    source: ConfigSource
+    conf: EtcdConfig | None = None
+    """The settings, read without knowing etcd's version or runtime. None if the survey will report them as invalid."""
+    neighbours: tuple[str, ...] = ()
+    """Other units that run an etcd with another data directory. Their processes are left alone."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """A unit that runs etcd, with its settings or why they cannot be read."""
+
+    unit: Candidate
+    conf: EtcdConfig | None = None
+    error: ConfigError | None = None
+
+    @property
+    def is_proxy(self) -> bool:
+        return self.conf is not None and self.conf.get("proxy") in ("on", "readonly")
+
+    def __str__(self) -> str:
+        state = ", ".join(filter(None, (self.unit.active, self.unit.file_state)))
+        member = f"; member {self.conf.name}, data in {self.conf.data_dir}" if self.conf else ""
+        return f"{self.unit.name} ({state}{member})"
+
+
+def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
+    """Return how a host runs its member. `unit` is the one that the inventory names, if any.
+
+    Raises DiscoveryError, or UnreadFileError, after which the caller adds that file to `found.files` and calls again.
+    """
+    if found.kind != "service" and found.unit != KUBELET:
+        return _usual_file(host, found, found.unit)
+    readings = [reading for one in found.candidates if (reading := _read(one, found, unit))]
+    if (unit == DOCKER or (not unit and found.unit != KUBELET)) and (compose := _compose(host, readings, found, unit)):
+        return compose
+    if found.unit == KUBELET:
+        if _is_pod_meant(host, readings, found, unit):
+            return _kubeadm(host, readings, found)
+        found = replace(found, kind="service", unit=SERVICE)
+    elif unit == KUBELET or (found.moved_manifests and not unit and not any(_is_rival(r, found) for r in readings)):
+        raise _without_manifest(host, found)
+    chosen = _named(host, readings, unit) if unit else _choose(host, readings, found)
+    _refuse_rootless(host, chosen, found, unit)
+    has_usual_file = env_file.PATH not in found.files.missing
+    if chosen is None or (chosen.unit.name == SERVICE and isinstance(chosen.error, NotEtcdError) and has_usual_file):
+        return _usual_file(host, found, SERVICE)  # the diagnosis reports what is wrong with the unit
+    if chosen.conf is None or (chosen.conf.launch and chosen.conf.launch.image):
+        for name, engine in _source(chosen.unit, found).named_volumes(found.files.texts).items():
+            container_engine.ask_volumes(engine, [name], found.files)
+            container_engine.require_located(host, engine, [name], found.files)
+    conf = _with_image_problems(host, _settings(host, chosen, found), found)
+    _require_data_on_host(host, chosen.unit.name, conf)
+    others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and (unit or one.is_proxy)]
+    return Deployment(chosen.unit.name, conf.source, conf, tuple(one.unit.name for one in others))
+
+
+def _source(unit: Candidate, found: Discovered) -> UnitSource:
+    volumes = container_engine.volumes_in(found.files)
+    return UnitSource(unit.name, unit.files, found.specifiers, accounts=found.accounts, volumes=volumes)
+
+
+def _with_image_problems(host: str, conf: EtcdConfig, found: Discovered) -> EtcdConfig:
+    """Compare the image of a unit's container with that of its next start. Raises UnreadFileError."""
+    source, name = conf.source, conf.launch.container if conf.launch else ""
+    container = source.resolve(conf.texts).command.container if name and isinstance(source, UnitSource) else None
+    if not isinstance(source, UnitSource) or container is None or UNKNOWN in name + container.image:
+        return conf
+    problems = container_engine.check_tag(host, container.engine, name, container.image, found.files)
+    return replace(conf, source=replace(source, image_problems=problems))
+
+
+def _rootless_user(conf: EtcdConfig | None) -> str:
+    """Return the User= of a system unit that runs Podman; empty for root, and for any other way to run etcd."""
+    if conf is None or not isinstance(conf.source, UnitSource) or not (conf.launch and conf.launch.image):
+        return ""
+    found = conf.source.resolve(conf.texts)
+    user, container = found.service.value("User"), found.command.container
+    return user if container and container.engine == "podman" and user not in ("root", "0") else ""
+
+
+def member_launches(found: Discovered, named: str) -> list[Launch | None]:
+    """Return how each unit or static pod that may be the member starts etcd; None where that is not known."""
+    if found.kind != "service" or found.moved_manifests:
+        return [None]
+    launches = []
+    for unit in found.candidates:
+        reading = _read(unit, found, named) if named in ("", unit.name, *unit.aliases) else None
+        if reading and _may_be_member(reading, is_named=bool(named)):
+            launches.append(reading.conf.launch if reading.conf else None)
+    return launches
+
+
+def _may_be_member(reading: _Reading, *, is_named: bool = False) -> bool:
+    """Return whether a unit may run the member. It may have been disabled or masked during the outage.
+
+    A package's unconfigured unit counts only if it is named, because operators install the package for etcdctl.
+    """
+    if reading.is_proxy or isinstance(reading.error, NotEtcdError):
+        return False
+    conf = reading.conf
+    return is_named or conf is None or bool(conf.launch and conf.launch.image) or not _is_as_packaged(conf)
+
+
+def _is_as_packaged(conf: EtcdConfig) -> bool:
+    return conf.data_dir.startswith(USUAL_DATA) and not any(map(conf.get, URL_SETTINGS))
+
+
+def _refuse_rootless(host: str, chosen: _Reading | None, found: Discovered, named: str) -> None:
+    """Raise DiscoveryError if the member runs under rootless Podman. Beside a unit in use, such an etcd is not the member."""
+    if chosen and (user := _rootless_user(chosen.conf)):
+        raise DiscoveryError(rootless(host, f"{chosen.unit.name} has User={user}"))
+    running = [f"process {pid}" for pid, group in found.processes.items() if re.search(r"/user@[1-9].*libpod", group)]
+    if (found.rootless or running) and not named and not (chosen and _is_rival(chosen, found)):
+        raise DiscoveryError(rootless(host, ", ".join((*found.rootless, *running))))
+
+
+def _compose(host: str, readings: Sequence[_Reading], found: Discovered, named: str) -> Deployment | None:
+    """Return the deployment of the host's one Compose service of etcd; None if there is none, or if a unit is meant."""
+    members = [one for one in containers.members(found.containers, found.processes.values()) if one.project]
+    members = [one for one in members if one.is_in_use] or members
+    projects = {one.project for one in members if one.project}
+    rivals = [one for one in readings if _is_rival(one, found)]
+    if len(projects) != 1:
+        if projects or found.processes or (rivals and not named):
+            return None
+        return _compose_without_container(host, found, named)
+    project, is_in_use = projects.pop(), not members[0].stays_stopped or found.has_compose_fence
+    if rivals and not (is_in_use or named):
+        return None
+    units = list(filter(_may_be_member, readings))
+    if units and not named:
+        summary = f"etcd is both a Compose service ({members[0].name}) and a unit: {'; '.join(map(str, units))}."
+        remedy = f"Choose the one that belongs to this cluster; Compose's unit is {DOCKER}. {_SET_UNIT.format('NAME')}"
+        raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
+    if service := _removed_member(members[0], project, found):
+        own = replace(found, peer_projects=(replace(project, service=service),))
+        return _compose_without_container(host, own, named)
+    conf = compose_settings.read_settings(host, project, members[0].created, found.files)
+    others = [one.unit.name for one in rivals if one.conf and one.conf.data_dir != conf.data_dir]
+    return Deployment(DOCKER, conf.source, conf, tuple(others))
+
+
+def _removed_member(container: containers.Container, project: Project, found: Discovered) -> str:
+    """Return the member's service if it has no container, and the one that is left is its sidecar; otherwise empty."""
+    if found.processes or containers.signs_of(container, ()).is_certain:
+        return ""
+    services = compose_project.member_services(project.files, partial(_read_file, found))
+    existing = {one.project.service for one in found.containers if one.project and one.project.name == project.name}
+    return services.pop() if len(services) == 1 and not services & existing else ""
+
+
+def _read_file(found: Discovered, path: str) -> str | None:
+    if path not in found.files:
+        raise UnreadFileError(path)
+    return found.files.texts.get(path)
+
+
+def _compose_without_container(host: str, found: Discovered, named: str) -> Deployment | None:
+    """Return the deployment that the host has at its peers' paths, unless that would overlook data in a volume."""
+    project = compose_project.like_peers(found.peer_projects, partial(_read_file, found)) if found.has_docker else None
+    if project is None:
+        if named:
+            raise _without_unit(host, found)
+        return None
+    conf = compose_settings.read_settings(host, project, None, found.files)
+    if found.volume_data and f"{conf.data_dir}/member" not in found.volume_data:
+        summary = (
+            f"etcd has no container. The Compose project in {project.directory} would use {conf.data_dir}, "
+            f"but there is etcd data in {', '.join(found.volume_data)}."
+        )
+        remedy = f"If that is this member's data, make sure that the service mounts its volume.\n{_IF_COMPOSE}"
+        raise DiscoveryError(Problem("etcd-not-found", host, summary, remedy))
+    return Deployment(DOCKER, conf.source, conf)
+
+
+def _is_pod_meant(host: str, readings: Sequence[_Reading], found: Discovered, named: str) -> bool:
+    """Return whether kubeadm's pod is the member, and not a unit. Raises DiscoveryError if both may be.
+
+    A unit without a member's settings does not count: it comes with the package that an operator installs for etcdctl.
+    """
+    if named:
+        return named == KUBELET
+    rivals = [one for one in readings if _is_rival(one, found)]
+    if rivals and not found.is_manifest_aside:
+        summary = f"etcd is both a static pod ({KUBEADM.manifest}) and a unit: {'; '.join(map(str, rivals))}."
+        remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {_SET_UNIT.format('NAME')}"
+        raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
+    return not rivals
+
+
+def _is_rival(reading: _Reading, found: Discovered) -> bool:
+    """Return whether a unit is in use and may run a member of a cluster."""
+    unit, conf = reading.unit, reading.conf
+    if unit.name == KUBELET or reading.is_proxy or isinstance(reading.error, NotEtcdError):
+        return False
+    is_member = conf is None or any(map(conf.get, URL_SETTINGS))
+    return is_member and (unit.is_in_use or found.runs_in(unit.name))
+
+
+def _kubeadm(host: str, readings: Sequence[_Reading], found: Discovered) -> Deployment:
+    """Return the deployment of kubeadm's static pod. Raises DiscoveryError."""
+    source = ManifestSource(KUBEADM.manifest)
+    _require_readable(host, found, source.paths)
+    try:
+        conf = source.parse(found.files.texts)
+    except ConfigError as error:
+        summary = f"The settings of etcd's static pod cannot be determined: {str(error).removesuffix('.')}."
+        remedy = (
+            f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest. The manifest of a stopped pod "
+            f"is {KUBEADM.parked} or {KUBEADM.aside}."
+        )
+        raise DiscoveryError(Problem("config-unreadable", host, summary, remedy)) from None
+    others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and _is_rival(one, found)]
+    return Deployment(KUBELET, source, conf, tuple(one.unit.name for one in others))
+
+
+def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
+    """Return a unit's settings; None if nothing shows that it runs etcd."""
+    is_certain = named in (unit.name, *unit.aliases) or unit.name == SERVICE or unit.is_fenced
+    if unit.type == "oneshot" and not is_certain:  # a backup or a defragmentation, which may start a temporary etcd
+        return None
+    try:
+        return _Reading(unit, _source(unit, found).parse(found.files.texts))
+    except NotEtcdError as error:
+        return _Reading(unit, error=error) if is_certain else None
+    except ConfigError as error:
+        names_etcd = any(_NAMES_ETCD.search(found.files.texts.get(path, "")) for path in unit.files)
+        return _Reading(unit, error=error) if is_certain or names_etcd or found.runs_in(unit.name) else None
+
+
+def _named(host: str, readings: Sequence[_Reading], unit: str) -> _Reading:
+    if named := next((one for one in readings if unit in (one.unit.name, *one.unit.aliases)), None):
+        return named
+    others = f"These units run etcd: {'; '.join(map(str, readings))}." if readings else "No other unit runs etcd."
+    summary = f"The inventory names the unit {unit}, but this host has no such unit file. {others}"
+    remedy = "Correct `unit` in the inventory. A host in etcd.hosts may have its own."
+    raise DiscoveryError(Problem("unit-not-found", host, summary, remedy))
+
+
+def _choose(host: str, readings: Sequence[_Reading], found: Discovered) -> _Reading | None:
+    """Return the only unit that can be the member's; None if there is none. Raises DiscoveryError if there are several."""
+    left = list(readings)
+    for is_likelier in (
+        lambda one: not isinstance(one.error, NotEtcdError),
+        lambda one: not one.is_proxy,
+        lambda one: one.unit.is_in_use or found.runs_in(one.unit.name),
+        lambda one: not one.unit.file_state.startswith("masked") or found.runs_in(one.unit.name) or one.unit.is_fenced,
+    ):
+        left = list(filter(is_likelier, left)) or left
+    if len(left) > 1:
+        summary = f"Several units run etcd: {'; '.join(map(str, left))}."
+        remedy = f"Choose the one that belongs to this cluster. {_SET_UNIT.format('NAME')}"
+        raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
+    return left[0] if left else None
+
+
+def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
+    """Return the settings of the chosen unit. Raises DiscoveryError or UnreadFileError."""
+    conf, error, name = chosen.conf, chosen.error, chosen.unit.name
+    wanted = paths_of(conf.source) if conf else (error.path,) if isinstance(error, MissingFileError) else ()
+    _require_readable(host, found, wanted)
+    if isinstance(error, MissingFileError):
+        if error.path not in found.files:
+            raise UnreadFileError(error.path)
+        raise _unconfigured(host, found, f"{name} needs {error.path}, which does not exist.")
+    if conf is None:
+        remedy = (
+            f"This shows the unit:\n  systemctl cat {name}\nIf another unit runs the member: {_SET_UNIT.format('NAME')}"
+        )
+        summary = f"The settings of {name} cannot be determined: {str(error).removesuffix('.')}."
+        raise DiscoveryError(Problem("config-unreadable", host, summary, remedy))
+    absent = [path for path in wanted if path not in conf.texts and not conf.source.needs_reload(path)]
+    if absent and not any(map(conf.get, _MEMBER_SETTINGS)):
+        if unread := next((path for path in absent if path not in found.files), ""):
+            raise UnreadFileError(unread)
+        raise _unconfigured(host, found, f"{name} reads its settings from {' or '.join(absent)}, which does not exist.")
+    return conf
+
+
+def _require_data_on_host(host: str, unit: str, conf: EtcdConfig) -> None:
+    """Raise DiscoveryError if a unit's container has etcd's data in no volume that the next container would get."""
+    launch, inside = conf.launch, conf.file_for_etcd("data-dir").rstrip("/")
+    if not (launch and launch.image and inside.startswith("/")) or host_path(inside, launch.volumes):
+        return
+    has_inner_volume = any(target.startswith(f"{inside}/") for _, target in launch.volumes)
+    if has_inner_volume or any("--volumes-from" in text for text in conf.texts.values()):
+        return
+    summary = f"{unit} keeps etcd's data in {inside}, which is in no bind mount or named volume of its container."
+    remedy = (
+        "Do not stop the unit, because that may remove the container and its data. Copy the directory to the host with "
+        f"`docker cp` or `podman cp` while the container is paused, and mount the copy at {inside}."
+    )
+    raise DiscoveryError(Problem("data-in-container", host, summary, remedy))
+
+
+def _usual_file(host: str, found: Discovered, unit: str) -> Deployment:
+    """Return the deployment of OpenShift's container and static pod, and of a host that has lost only its unit."""
+    source = env_file.EnvFile(dialect=_DIALECTS[found.kind])
+    _require_readable(host, found, source.paths)
+    if env_file.PATH in found.files.texts:
+        with suppress(ConfigError):
+            return Deployment(unit, source, source.parse(found.files.texts))
+        return Deployment(unit, source)
+    if found.kind != "service":
+        raise _unconfigured(host, found, f"etcd reads its settings from {env_file.PATH}, which does not exist.")
+    raise _without_unit(host, found)
+
+
+def _require_readable(host: str, found: Discovered, paths: Sequence[str]) -> None:
+    for path in paths:
+        if reason := found.files.unreadable.get(path):
+            raise unreadable_file(host, path, reason)
+
+
+def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
+    if found.processes:
+        pid = min(found.processes)
+        summary += f" etcd is still running as process {pid}."
+        remedy = f"Do not stop it. Restore the file. This shows its settings:\n  xargs -0 -n1 -a /proc/{pid}/environ"
+    elif found.data:
+        summary += f" There is etcd data in {', '.join(found.data)}."
+        remedy = (
+            "Restore the file from a backup, or write it like the other members', with this host's name and addresses."
+        )
+    else:
+        remedy = _IF_REPROVISIONED
+    is_blank = not (found.processes or found.data)
+    return DiscoveryError(Problem("config-missing", host, summary, remedy), is_blank=is_blank)
+
+
+def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
+    """Return the error for a node of Kubernetes on which neither a unit nor a manifest runs etcd."""
+    summary = f"The manifest of etcd's static pod is neither at {KUBEADM.manifest} nor at {KUBEADM.aside}."
+    if found.processes:
+        summary += f" etcd is still running as process {min(found.processes)}."
+    if found.data:
+        summary += f" There is etcd data in {', '.join(found.data)}."
+    # In the manifest directory, the manifest of a host without data would bootstrap an empty cluster.
+    to = KUBEADM.manifest if found.processes else KUBEADM.aside
+    if moved := found.moved_manifests:
+        summary += f" These files are manifests of etcd: {', '.join(moved)}."
+        is_clear = len(moved) == 1 and "/kubeadm-backup-" not in moved[0]
+        remedy = (
+            "Move the one that was last in use to where Requorum finds it. Those in kubeadm-backup-* are from before an "
+            f"upgrade, and name an older image.\n  mv {shlex.quote(moved[0]) if is_clear else 'FILE'} {to}"
+        )
+    else:
+        remedy = (
+            f"If the manifest was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, "
+            "and replace that member's name and address in the copy by this host's.\n"
+            "If this cluster's etcd is external, list its hosts under etcd.hosts instead."
+        )
+    is_blank = not (found.processes or found.data)
+    if is_blank:
+        lost = f"Or rerun with `--lost {host}` to go on without it."
+        remedy = f"{remedy}\n{lost}" if moved else f"{_IF_NODE_REINSTALLED}\n{remedy}"
+    remedy += f"\nIf a unit starts etcd here: {_SET_UNIT.format('NAME')}"
+    return DiscoveryError(Problem("manifest-missing", host, summary, remedy), is_blank=is_blank)
+
+
+def _without_unit(host: str, found: Discovered) -> DiscoveryError:
+    if found.is_kubeadm_node:
+        return _without_manifest(host, found)
+    if found.processes:
+        running = ", ".join(f"{pid} (in {group})" if group else str(pid) for pid, group in found.processes.items())
+        summary = f"etcd is running as process {running}, but no systemd unit file was found that starts it."
+        remedy = (
+            f"If a unit does: {_SET_UNIT.format('NAME')}\n"
+            "Requorum cannot stop and start an etcd that was started by hand or by another supervisor."
+        )
+        return DiscoveryError(Problem("etcd-without-unit", host, summary, remedy))
+    found = replace(found, data=(*found.data, *found.volume_data))
+    data = f"There is etcd data in {', '.join(found.data)}." if found.data else f"{USUAL_DATA} contains no data."
+    summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
+    remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT.format('NAME')}\n"
+    remedy += f"{_IF_COMPOSE}\n" if found.has_docker else ""
+    remedy += (
+        "Otherwise, restore etcd's unit and configuration."
+        if found.data
+        else f"{_IF_REPROVISIONED}\n{_IF_NODE_REINSTALLED}"
+    )
+    return DiscoveryError(Problem("etcd-not-found", host, summary, remedy), is_blank=not found.data)

@@ -1,0 +1,1 @@
+"""The machine under a member: its service, processes and disks."""

@@ -1,0 +1,194 @@
+"""Read the etcd processes on a host: what is really running, whatever the configuration says."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.facts.deployment.preamble import TRUE as TRUE
+from requorum.facts.deployment.runtime import FIRST_ARGUMENT, PROXIES, is_workload
+from requorum.facts.machine import open_files
+from requorum.facts.machine.open_files import ONLY_OPEN, OpenFile
+from requorum.parsing.secrets import redact_arguments, redact_assignment
+from requorum.remote.recording import filtered, omitted
+
+_IS_OWN = (
+    """
+is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and not that of another cluster's unit or pod
+  local name groups unit
+  { read -r name < "$1/comm"; } 2>/dev/null && [[ $name == etcd || $name == "${etcd_comm:-etcd}" ]] || return 1
+  [ -z "$etcd_neighbours" ] || { read -rd '' groups < "$1/cgroup"; } 2>/dev/null
+  for unit in $etcd_neighbours; do [[ $groups$'\\n' != */"$unit"[/$'\\n']* ]] || return 1; done
+"""
+    + f"  ! {is_workload('$1')}\n}}\n"
+)
+
+_LIST = (
+    f"""#: list the running etcd processes{ONLY_OPEN}{_IS_OWN}"""
+    + """
+for folder in /proc/[0-9]*; do
+  is_own_etcd "$folder" || continue
+  read -r stat < "$folder/stat" || continue
+  set -- ${stat##*) }
+  [ "$1" = Z ] && continue
+  argv=$(base64 -w0 < "$folder/cmdline") && environ=$(base64 -w0 < "$folder/environ") || continue
+  group=
+  while IFS=: read -r _ controller path; do  # systemd's cgroup, under cgroup v1 or v2
+    case $controller in ''|name=systemd) [ "$path" = / ] || group=$path;; esac
+  done 2>/dev/null < "$folder/cgroup"
+  only_open "$folder"
+  printf '%s %s %s %s %s\\n' "${folder#/proc/}" "${20}" "$argv" "$environ" "${group// /_}${held:+ $held}"
+done
+"""
+)
+_INFO_FLAGS = frozenset({"--version", "-version", "--help", "-help", "-h"})
+FORCE_FLAG = "force-new-cluster"
+_FORCE_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
+
+
+IS_RUNNING = (
+    FIRST_ARGUMENT
+    + _IS_OWN
+    + f"""
+etcd_lives() {{  # with $1: for at least that many seconds
+  local comm asked stat up
+  for comm in /proc/[0-9]*/comm; do
+    is_own_etcd "${{comm%/comm}}" || continue
+    # Ignore proxies, and the `etcd --version` of a concurrent survey.
+    asked_for "$comm"
+    case $asked in --version|{PROXIES}) continue;; esac
+    [ -n "$1" ] || {{ [ -e "$comm" ] && return 0; continue; }}
+    {{ read -r stat < "${{comm%comm}}stat" && read -r up _ < /proc/uptime; }} 2>/dev/null || continue
+    read -ra stat <<< "${{stat##*) }}"  # field 20 from here is the start time, in 1/100 s since boot
+    [ $((${{up%.*}} - stat[19] / 100)) -lt "$1" ] || return 0
+  done
+  return 1
+}}
+"""
+)
+"""Shell: `etcd_lives [SECONDS]` succeeds if an etcd process that may be a member is running."""
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    """One running etcd process."""
+
+    pid: int
+    started: int
+    """The start time in clock ticks since boot."""
+    argv: tuple[str, ...] = field(repr=False)
+    environ: Mapping[str, str] = field(repr=False)
+    """Its ETCD_* variables."""
+    group: str = ""
+    """The path of its systemd cgroup; empty if the kernel did not report one."""
+    only_open: tuple[OpenFile, ...] = ()
+    """The database and WAL files that it has open but that are not in the configured directories."""
+
+    def __str__(self) -> str:
+        return f"etcd is running as process {self.pid}{f' of {self.unit}' if self.unit else ''}"
+
+    @property
+    def has_arguments(self) -> bool:
+        """Whether its arguments could be read. The kernel shows neither them nor the environment during start and exit."""
+        return bool(self.argv)
+
+    @property
+    def forced(self) -> bool:
+        """Whether it was started with `--force-new-cluster`, as a flag or a variable."""
+        return self.forced_by_flag or (not self._force_flags() and self.environ.get(_FORCE_VARIABLE, "") in TRUE)
+
+    @property
+    def forced_by_flag(self) -> bool:
+        """Whether it was forced by a flag, which Requorum uses only in kubeadm's manifest."""
+        return self._force_flags()[-1:] == [True]
+
+    @property
+    def force_setting(self) -> str:
+        """The name of the flag or variable that forced it, if `forced` is true."""
+        return f"--{FORCE_FLAG}" if self.forced_by_flag else _FORCE_VARIABLE
+
+    def _force_flags(self) -> list[bool]:
+        words = [word.lstrip("-").partition("=") for word in self.argv if word.startswith("-")]
+        return [not equals or value in TRUE for name, equals, value in words if name == FORCE_FLAG]
+
+    def belongs_to(self, unit: str) -> bool:
+        """Return whether it runs in this systemd unit. True if its cgroup is unknown."""
+        return not self.group or unit in self.group.split("/")
+
+    def has(self, flag: str) -> bool:
+        """Return whether it has a flag, given without dashes, with any value."""
+        return any(word.startswith("-") and word.lstrip("-").partition("=")[0] == flag for word in self.argv)
+
+    @property
+    def unit(self) -> str:
+        """The systemd service or scope in which it runs; empty if unknown."""
+        return next((part for part in reversed(self.group.split("/")) if part.endswith((".service", ".scope"))), "")
+
+    @property
+    def data_dir(self) -> str:
+        """The data directory that it was started with, without a trailing slash; empty if none was given."""
+        return self.setting("data-dir").rstrip("/")
+
+    def setting(self, name: str) -> str:
+        """Return the value of a flag, or else of its variable; empty if neither is given or a YAML file replaces both."""
+        return "" if self.config_file else self._flag(name) or self.environ.get(variable_of(name), "")
+
+    def uses_data_of(self, conf: EtcdConfig) -> bool:
+        """Return whether it was started with the data directory of these settings, or with none that it shows."""
+        return self.data_dir in ("", conf.data_dir, conf.get("data-dir").rstrip("/"))
+
+    @property
+    def config_file(self) -> str:
+        """The YAML file that makes it ignore flags and variables; empty if there is none."""
+        return self._flag("config-file") or self.environ.get("ETCD_CONFIG_FILE", "")
+
+    def _flag(self, flag: str) -> str:
+        for index, word in enumerate(self.argv):
+            name, equals, value = word.lstrip("-").partition("=")
+            if word.startswith("-") and name == flag:
+                following = self.argv[index + 1] if index + 1 < len(self.argv) else "--"
+                is_boolean = following.startswith("-") and not following[1:].isdigit()
+                return value if equals else "true" if is_boolean else following
+        return ""
+
+
+def parse(output: str) -> tuple[Process, ...]:
+    """Return the processes in the output of `COMMAND` that may be members. Raises ValueError for a malformed line.
+
+    Proxies are left out, as are processes that only print their version or help, such as those that the survey starts.
+    """
+    found = []
+    for line in output.splitlines():
+        words = line.split(" ", 5)
+        if len(words) < 4 or not words[0].isdigit() or not words[1].isdigit():
+            raise ValueError("expected pid, start time, arguments, environment and group of an etcd process")
+        try:
+            argv, pairs = (base64.b64decode(w, validate=True).decode(errors="replace").split("\0") for w in words[2:4])
+        except ValueError as error:
+            raise ValueError(f"expected arguments and environment in base64, found something else ({error})") from None
+        argv = argv[:-1] if argv[-1] == "" else argv  # each argument ends with a NUL
+        if not _INFO_FLAGS.isdisjoint(argv[1:]) or "".join(argv[1:2]) in PROXIES.split("|"):
+            continue
+        environ = dict(pair.partition("=")[::2] for pair in pairs if pair.startswith("ETCD_"))
+        open_only = open_files.parse("".join(words[5:]))
+        found.append(Process(int(words[0]), int(words[1]), tuple(argv), environ, "".join(words[4:5]), open_only))
+    return tuple(found)
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`: each process with its redacted flags and variables."""
+    try:
+        found = parse(output)
+    except ValueError:
+        return omitted(output)
+    lines = []
+    for one in found:
+        lines.append(f"{one}, started at tick {one.started}: etcd {redact_arguments([*one.argv[1:]])}".rstrip())
+        lines += [f"  {redact_assignment(f'{name}={value}')}" for name, value in one.environ.items()]
+        lines += [f"  open, but not in the configured directories: {file}" for file in one.only_open]
+    return "".join(f"{line}\n" for line in lines)
+
+
+COMMAND = filtered(_LIST, recorded)

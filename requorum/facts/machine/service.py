@@ -1,0 +1,347 @@
+"""Read the state of what runs etcd: a systemd unit, or a static pod or Compose service described in the terms of a unit."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from typing import Any, cast
+
+from requorum.etcd.config.docker import parse_run
+from requorum.etcd.config.env_file import FORCE_LINES, PATH
+from requorum.facts import marker
+from requorum.facts.containers import compose_state, mounts
+from requorum.facts.containers import pod as pod_facts
+from requorum.facts.containers.manifest import SAVED_MANIFEST
+from requorum.facts.containers.mounts import Volumes
+from requorum.facts.containers.pod import Pod
+from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
+from requorum.facts.deployment.runtime import (
+    CONTAINER,
+    FIND,
+    FORCE_SHELL,
+    MASTER_CONFIG,
+    PODS,
+    SERVICE,
+    Kind,
+    RuntimeFacts,
+)
+from requorum.facts.machine.advisor import RuntimeAdvisor
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.parsing.secrets import redact_arguments
+from requorum.parsing.urls import HIDDEN
+from requorum.remote.recording import filtered
+
+NAME = SERVICE
+_SERVICE = RuntimeFacts()
+FENCE = _SERVICE.fence
+"""The fence of a unit with the usual name. For a surveyed host, use `RuntimeFacts.fence`."""
+FORCE = _SERVICE.force
+"""The force drop-in of a unit with the usual name. For a surveyed host, use `RuntimeFacts.force`."""
+FORCE_ENVIRONMENT = "/run/requorum-force.env"
+MANAGER = "systemd's own environment (systemctl unset-environment ETCD_FORCE_NEW_CLUSTER)"
+"""Listed in `Unit.forces` if systemd's own environment forces every etcd that it starts."""
+NOT_AT_BOOT = ("disabled", "masked", "masked-runtime")
+"""The values of UnitFileState with which systemd does not start a unit at boot."""
+
+_IDENTITY_VARIABLES = "NAME|DATA_DIR|WAL_DIR|INITIAL_[A-Z_]*|[A-Z_]*URLS|[A-Z_]*FILE"
+_FLAG = re.compile(r"--?(name|data-dir|wal-dir|initial-[a-z-]+|[a-z-]*urls|[a-z-]*file)(?:=| +)(\S*)")
+_PROPERTIES = (
+    "LoadState,ActiveState,SubState,UnitFileState,MainPID,Result,"
+    "FragmentPath,DropInPaths,ExecStart,EnvironmentFiles,User,BindPaths"
+)
+_READ = (
+    "#: detect what runs etcd and how it is started\n"
+    + FIND
+    + FORCE_SHELL
+    + IS_RUNNING
+    + f"""
+find_runtime
+ours="{FORCE.replace(NAME, "$unit")} {FORCE_ENVIRONMENT}"
+in_conf=  # set if Requorum forces through etcd.conf or the manifest, as it does for containers and pods
+[ $kind = service ] || ! forced_by_us || in_conf=yes
+text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LINES) + 1} "$1"; else cat "$1"; fi; }}
+echo "Runtime=$kind $unit"
+[ -z "$etcd_image" ] || printf '%s\\n' "Image=$etcd_image" "Container=$etcd_container"
+[ -z "$etcd_forced_in" ] || echo "Forces=$etcd_forced_in"
+"""
+    + r"""
+inspect_files() {  # prints which files force a new cluster or select a YAML configuration
+  local file words
+  for file in $(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null); do  # skip the rest cheaply
+    [[ -f $file && " $ours " != *" $file "* && $file != /run/requorum-force.d/* ]] || continue
+    ! [ "$file" -ef "$etcd_forced_in" ] || continue
+    [[ $file != */systemd/generator/* || $etcd_config_files != *.container* ]] || continue  # Quadlet's source counts
+    words=$(text "$file" | grep -vE '^[[:space:]]*([#;]|$)' | sed -E "s/force[-_]new[-_]cluster=[\"']?(0|f|false)\b//Ig")
+    grep -qiE "force[-_]new[-_]cluster[\"']?(=[\"']?[^\"']|[^=]|\$)" <<< "$words" && echo "Forces=$file"
+    grep -qE -- "--?config-file|ETCD_CONFIG_FILE=[\"']?[^\"' ]" <<< "$words" && echo "ConfigFile=$file"
+  done
+}
+"""
+    + f"""
+other_units() {{  # prints other etcd units that are active or enabled; one systemctl call, as each is slow
+  local line one=0 units=({SERVICE} {CONTAINER})
+  [ $kind != container ] || units=({SERVICE})
+  while IFS= read -r line; do
+    case $line in
+      '') one=$((one + 1));;
+      ActiveState=active|ActiveState=activating|UnitFileState=enabled*)
+        [[ " $etcd_neighbours " == *" ${{units[one]}} "* ]] || echo "Beside=${{units[one]}}";;
+    esac
+  done < <(systemctl show "${{units[@]}}" --no-pager -p ActiveState -p UnitFileState)
+}}
+units() {{
+shown=$(systemctl show "$unit" --no-pager -p {_PROPERTIES}) || exit
+"""
+    + r"""
+printf '%s\n' "$shown"
+files= environment=
+while IFS= read -r line; do
+  case $line in
+    FragmentPath=*|DropInPaths=*) files+=" ${line#*=}";;
+    EnvironmentFile=*' ('*|EnvironmentFiles=*' ('*) line=${line#*=}; environment+=" ${line% (*}";;
+  esac
+done <<< "$shown"
+# Include files that systemd has not loaded yet: the next daemon-reload will.
+printf -v folders '%s ' {/etc,/run,/usr/lib}/systemd/{system/"$unit"{,.d/*.conf},system.conf{,.d/*.conf}}
+inspect_files $(readlink -e $files $environment $folders | sort -u)
+after=
+for file in $environment; do  # in this order; the last one wins
+"""
+    + f"""  [ "$file" != {PATH} ] || {{ after=yes; continue; }}
+  [[ -n $after && -f $file && " $ours " != *" $file "* ]] || continue
+  sed -nE "s!^[[:space:]]*ETCD_({_IDENTITY_VARIABLES})=.*!Overrides=ETCD_\\1 in $file!p" "$file"
+done
+systemctl show-environment |
+  sed -nE "/^ETCD_FORCE_NEW_CLUSTER=(0|f|F|false|FALSE|False)?\\$/d; s/^ETCD_FORCE_NEW_CLUSTER=.*/Forces={MANAGER}/p"
+[[ -e ${{ours%% *}} ]] && echo OurForce=yes
+[[ -e {FENCE.replace(NAME, "$unit")} ]] && echo OurFence=yes
+# A master with the manifest directory (3.10 and later) runs etcd as a static pod, so its manifest must be missing.
+# An unused etcd unit may exist, installed with etcdctl. The unit is the real etcd if a recovery stopped it, or if the
+# API server is a unit too: an interrupted upgrade from 3.9, or an operator's own pods, also create that directory.
+[[ $kind = service && -d {PODS} && -f {MASTER_CONFIG} ]] && {{ [[ $shown =~ LoadState=(masked|not-found) ]] ||
+  {{ [[ $shown =~ UnitFileState=disabled && $shown =~ ActiveState=(inactive|failed) &&
+      ! -e {FENCE.replace(NAME, "$unit")} && ! -e {marker.PATH} ]] &&
+    ! systemctl show {{atomic-openshift,origin}}-master-api.service -p LoadState | grep -q '=loaded$'; }}; }} && echo Astray=yes
+}}
+"""
+    + pod_facts.FUNCTION
+    + compose_state.FUNCTION
+    + """
+case $kind in static-pod) static_pod;; compose) compose_service;; *) units;; esac
+[ $kind = service ] || other_units
+[ -z "$in_conf" ] || echo OurForce=yes
+true
+"""
+)
+"""Print the runtime and its state.
+
+Also print which start-up files, other than Requorum's, force a new cluster or select a YAML configuration file, and which
+later environment files override the member's name, directories, URLs or certificates.
+"""
+
+_RECORDED = frozenset({
+    "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "FragmentPath", "DropInPaths", "User",
+    "EnvironmentFile", "EnvironmentFiles", "BindPaths", "Runtime", "Forces", "ConfigFile", "Overrides", "Beside", "Astray",
+    "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing", "Image", "Container", "Profile",
+    *compose_state.KEYS,
+})  # fmt: skip
+"""The lines that contain only states and paths. The others contain a command line or a manifest."""
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`."""
+    lines = []
+    for line in output.splitlines():
+        name, _, value = line.partition("=")
+        if name == "ExecStart":
+            lines.append(f"ExecStart={redact_arguments(_argv(value).split())}")
+        elif name in ("Text", "Kept", "Perhaps"):
+            lines.append(f"{name}={HIDDEN}")
+        else:
+            lines.append(line if name in _RECORDED else HIDDEN)
+    return "".join(f"{line}\n" for line in lines)
+
+
+COMMAND = filtered(_READ, recorded)
+
+
+@dataclass(frozen=True, slots=True)
+class Unit:
+    """The properties that `systemctl show` reports for etcd's unit. For a static pod they are derived from its manifest."""
+
+    load: str
+    """LoadState."""
+    active: str
+    """ActiveState."""
+    sub: str
+    """SubState."""
+    file_state: str
+    """UnitFileState."""
+    main_pid: int
+    result: str
+    fragment: str
+    """The path of the unit file."""
+    drop_ins: tuple[str, ...]
+    exec_start: str = field(repr=False)
+    environment_files: tuple[str, ...]
+    user: str
+    advisor: RuntimeAdvisor[Any]
+    """The runtime that was detected. Ask it through `HostFacts.advisor`."""
+    forces: tuple[str, ...] = ()
+    """The files, or `MANAGER`, that force a new cluster at every start. For Requorum's own, see `forced`."""
+    config_file: tuple[str, ...] = ()
+    """The files that make etcd read a YAML file, and so ignore flags and variables."""
+    overrides: tuple[str, ...] = ()
+    """The variables of etcd.conf that a later environment file overrides, each as `VARIABLE in FILE`."""
+    force_file: bool = False
+    """Requorum's `--force-new-cluster` is on disk. If systemd has not loaded it yet, the next reload will."""
+    fence_file: bool = False
+    """The same for the fence drop-in."""
+    runtime: RuntimeFacts = _SERVICE
+    pod: Pod | None = None
+    """The details of a static pod; None for other runtimes."""
+    volumes: Volumes = ()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the unit has a process or is about to, as during a hanging start or a restart delay."""
+        return self.active in ("active", "activating", "reloading", "deactivating")
+
+    @property
+    def masked(self) -> bool:
+        """Whether the unit is masked. Requorum's fence is a drop-in, never a mask."""
+        return self.load == "masked"
+
+    @property
+    def fenced(self) -> bool:
+        """Whether Requorum's fence exists, even if it takes effect only at the next boot."""
+        return self.fence_file or self.runtime.fence in (*self.drop_ins, self.runtime.manifest)
+
+    @property
+    def fence_active(self) -> bool:
+        """Whether the fence is in effect: systemd has loaded it, and no force drop-in overrides it."""
+        voided = not {self.runtime.force, self.runtime.guard}.isdisjoint(self.drop_ins)
+        return self.runtime.fence == self.runtime.manifest or (self.runtime.fence in self.drop_ins and not voided)
+
+    @property
+    def forced(self) -> bool:
+        """Whether Requorum has enabled `--force-new-cluster` for the next start."""
+        return self.force_file or self.runtime.force in self.drop_ins or self.runtime.guard in self.drop_ins
+
+    @property
+    def image(self) -> str:
+        """The image that etcd runs from; empty for a systemd service."""
+        return self.pod.manifest.image if self.pod else self.runtime.image
+
+    @property
+    def probed(self) -> bool:
+        """Whether this is a static pod with a liveness probe that a recovery removes."""
+        return self.pod is not None and self.pod.manifest.probed and self.advisor.removes_probe
+
+    @property
+    def probe_removed(self) -> bool:
+        """Whether a recovery has removed the liveness probe and not yet restored it."""
+        return self.pod is not None and self.pod.original is not None
+
+    @property
+    def overriding_flags(self) -> tuple[str, ...]:
+        """The flags in ExecStart that override a variable of etcd.conf instead of expanding one."""
+        is_run_line = self.runtime.image and not self.pod  # the options before the image are Docker's
+        flags = _FLAG.findall(parse_run(self.exec_start).arguments if is_run_line else self.exec_start)
+        return tuple(
+            redact_arguments([f"--{name}", *value.split()])
+            for name, value in flags
+            if "$" not in value and name != "config-file"
+        )
+
+    @property
+    def state(self) -> str:
+        """The state for a message, such as `activating (start)`."""
+        text = f"{self.active} ({self.sub})"
+        if self.masked:
+            text += ", masked"
+        elif self.file_state == "disabled":
+            text += ", disabled"
+        return text + (", fenced" if self.fenced else "")
+
+    def without_file(self, path: str) -> Unit:
+        """Return the facts as they are after `path` is deleted. Only Requorum's own files make a difference."""
+        if path == self.runtime.force:
+            return replace(self, force_file=False)
+        if path == self.runtime.fence:
+            return replace(self, fence_file=False)
+        if path == SAVED_MANIFEST and self.pod is not None:
+            return replace(self, pod=replace(self.pod, original=None))
+        return self
+
+
+def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]]) -> Unit:
+    """Parse the output of `COMMAND` and attach the advisor for its runtime. Raises ValueError if a property is missing."""
+    values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
+    runtime = _runtime(output)
+    pod = pod_facts.parse(output) if runtime.kind == "static-pod" else None
+    exec_start = pod.manifest.command if pod else _argv(values.get("ExecStart", ""))
+    unit_volumes = mounts.of_container(exec_start) if runtime.image else mounts.of_unit(values.get("BindPaths", ""))
+    # systemd 219 (RHEL 7) prints this property in the singular.
+    environment_files = _values_of(output, "EnvironmentFiles") or _values_of(output, "EnvironmentFile")
+    try:
+        return Unit(
+            load=values["LoadState"],
+            active=values["ActiveState"],
+            sub=values["SubState"],
+            file_state=values["UnitFileState"],
+            main_pid=int(values.get("MainPID", "0")),
+            result=values.get("Result", ""),
+            fragment=values["FragmentPath"],
+            drop_ins=tuple(values["DropInPaths"].split()),
+            exec_start=exec_start,
+            environment_files=tuple(line.rpartition(" (")[0] or line for line in environment_files),
+            user=values.get("User", ""),
+            advisor=advisor_for(runtime),
+            forces=_values_of(output, "Forces"),
+            config_file=_values_of(output, "ConfigFile"),
+            overrides=_values_of(output, "Overrides"),
+            force_file=values.get("OurForce") == "yes",
+            fence_file=values.get("OurFence") == "yes",
+            runtime=runtime,
+            pod=pod,
+            volumes=pod.manifest.volumes if pod else unit_volumes,
+        )
+    except KeyError as missing:
+        found = recorded(output)[:200]
+        raise ValueError(f"`systemctl show {runtime.unit}` did not print the property {missing}: {found!r}") from None
+
+
+def _runtime(output: str) -> RuntimeFacts:
+    kind, _, unit = (_values_of(output, "Runtime") or (f"service {SERVICE}",))[0].partition(" ")
+    run = parse_run(_argv((_values_of(output, "ExecStart") or ("",))[0]))
+    container, image = run.last("--name"), run.image
+    if discovered := _values_of(output, "Image"):  # also through variables and wrapper scripts
+        container, image = "".join(_values_of(output, "Container")), discovered[0]
+    return RuntimeFacts(
+        kind="container" if kind == "service" and image else cast("Kind", kind),
+        unit=unit,
+        other_units=tuple(dict.fromkeys(_values_of(output, "Beside"))),  # printed once if active and once if enabled
+        manifest=(_values_of(output, "Manifest") or ("",))[0],
+        node=(_values_of(output, "Node") or ("",))[0],
+        other_manifests=_values_of(output, "Further"),
+        node_at_boot="disabled" not in _values_of(output, "NodeBoot"),
+        strays=pod_facts.strays(output),
+        container=container,
+        image=image,
+        manifest_missing="Astray=yes" in output.splitlines(),
+        profile=KUBEADM if KUBEADM.name in _values_of(output, "Profile") else OPENSHIFT,
+        compose=compose_state.parse(output) if kind == "compose" else _SERVICE.compose,
+    )
+
+
+def _argv(value: str) -> str:
+    _, _, rest = value.partition("argv[]=")
+    return rest.partition(" ; ignore_errors")[0]
+
+
+def _values_of(output: str, key: str) -> tuple[str, ...]:
+    """Return the non-empty values of all `key=value` lines with this key."""
+    lines = (line.partition("=") for line in output.splitlines())
+    return tuple(value for name, _, value in lines if name == key and value)

@@ -1,0 +1,66 @@
+"""The working files for a host's new certificates, kept until it has joined. No private key leaves the host."""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import dataclass
+
+from requorum.facts.pki.kubeadm_pki import CLIENTS
+
+FOLDER = "/var/lib/requorum/certificates"
+KINDS = ("server", "peer", *CLIENTS)
+"""The certificate presented to clients, the one presented to other members, and a kubeadm node's client certificates."""
+
+PLACED = f"{FOLDER}/placed"
+"""This file exists once all new files are installed at their configured paths."""
+TARGETS = f"{FOLDER}/targets"
+"""One line per file to install: its SHA-256, its name in FOLDER and its target path."""
+
+COMMAND = rf"""#: pending certificate requests
+[ -d {FOLDER} ] || exit 0
+echo folder
+for kind in {" ".join(KINDS)}; do
+  [ -s {FOLDER}/$kind.key ] && [ -s {FOLDER}/$kind.csr ] && echo "request $kind $(base64 -w0 < {FOLDER}/$kind.csr)"
+done
+[ ! -e {PLACED} ] || echo placed
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateRequests:
+    """The content of FOLDER on one host."""
+
+    there: bool = False
+    """The directory exists."""
+    requests: tuple[tuple[str, str], ...] = ()
+    """The kind and PEM text of each signing request whose key also exists."""
+    placed: bool = False
+    """The new certificates are installed."""
+
+    def request(self, kind: str) -> str:
+        """Return the signing request of a kind; empty if there is none."""
+        return dict(self.requests).get(kind, "")
+
+
+NO_REQUESTS = CertificateRequests()
+
+
+def parse(output: str) -> CertificateRequests:
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
+    there, placed, requests = False, False, list[tuple[str, str]]()
+    for line in output.splitlines():
+        fields = line.split(" ")
+        try:
+            if fields == ["folder"]:
+                there = True
+            elif fields == ["placed"]:
+                placed = True
+            elif len(fields) == 3 and fields[0] == "request" and fields[1] in KINDS:
+                requests.append((fields[1], base64.b64decode(fields[2], validate=True).decode("ascii")))
+            else:
+                raise ValueError("unknown line")
+        except ValueError as error:
+            raise ValueError(
+                f"expected a line about {FOLDER} (folder, request, placed), found {line[:200]!r} ({error})"
+            ) from None
+    return CertificateRequests(there, tuple(requests), placed)

@@ -1,0 +1,422 @@
+"""A member's TLS certificates: read on the host, checked on the control node. No private key leaves its host."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from ipaddress import ip_address
+from urllib.parse import urlsplit
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from requorum import bundle, invocation
+from requorum.etcd.config.env_file import PATH
+from requorum.etcd.config.model import EtcdConfig
+from requorum.facts.deployment.preamble import TLS_FILES, variable_of
+from requorum.facts.deployment.runtime import FIND
+from requorum.facts.machine.process import TRUE
+from requorum.facts.pki.ca import certificates_of, is_valid, public_pem
+from requorum.problems import Problem
+
+_VARIABLES = {variable_of(setting).upper(): setting for setting in TLS_FILES}
+"""The setting behind each variable that COMMAND prints."""
+
+RENAME_CA_SETTINGS = (
+    r"sed -i --follow-symlinks -E 's/^ETCD_(PEER_)?CA_FILE=(.*)/ETCD_\1TRUSTED_CA_FILE=\2\nETCD_\1CLIENT_CERT_AUTH=true/' "
+    f"{PATH}"
+)
+"""The command that replaces the deprecated CA settings. They also required client certificates, so it keeps that on."""
+
+RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *Renewing expired certificates*"
+"""The page and heading that describe how to renew certificates."""
+_RENEW = f"Renew it. The commands are in {RENEWAL}."
+_NAME_CLIENT_CERTIFICATE = "Name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
+_CHECK_CLOCK = "Check the host's clock."
+_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
+
+
+@dataclass(frozen=True, slots=True)
+class Pair:
+    """The settings for one certificate and its key, and what etcd requires of them."""
+
+    cert: str
+    key: str
+    ca: str
+    """The setting for the CA bundle that is trusted on the same port."""
+    urls: str
+    """The URLs at which the certificate is presented: `client` or `peer`."""
+    usages: tuple[x509.ObjectIdentifier, ...]
+    """The required extended key usages. A member is both a server and a client to its peers."""
+
+    @property
+    def deprecated_ca(self) -> str:
+        """The former name of the `ca` setting. etcd accepts it up to 3.3, and OpenShift wrote it up to 3.5."""
+        return self.ca.replace("trusted-", "")
+
+    def is_automatic(self, conf: EtcdConfig) -> bool:
+        """Return whether etcd generates this certificate itself, in its data directory, and nobody verifies it."""
+        return not conf.get(self.cert) and conf.get(self.cert.replace("cert-file", "auto-tls")) in TRUE
+
+    def urls_in(self, conf: EtcdConfig) -> tuple[str, ...]:
+        """Return the HTTPS URLs whose hosts the certificate must cover."""
+        urls = conf.client_urls if self.urls == "client" else conf.peer_urls
+        return tuple(url for url in urls if url.startswith("https:"))
+
+    def required_settings(self, conf: EtcdConfig) -> tuple[str, ...]:
+        """Return the settings that must be set. A CA for clients is needed only if they must present a certificate."""
+        open_to_all = self.urls == "client" and conf.get("client-cert-auth") not in TRUE
+        return (self.cert, self.key) if open_to_all else (self.cert, self.key, self.ca)
+
+
+PAIRS: dict[str, Pair] = {
+    "server": Pair("cert-file", "key-file", "trusted-ca-file", "client", (ExtendedKeyUsageOID.SERVER_AUTH,)),
+    "peer": Pair(
+        "peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer",
+        (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
+    ),
+}  # fmt: skip
+"""A member's two certificates, by kind."""
+
+COMMAND = (
+    "#: the certificates\n"
+    + FIND
+    + f"find_runtime\nvariables='{' '.join(_VARIABLES)}'\n"
+    + r"""
+user=$(systemctl show "$unit" -p User | cut -d= -f2)
+paths=()
+for variable in $variables; do value=${variable,,}; paths+=("${!value}"); done
+ask=(bash -c 'for path; do [ -r "$path" ] && echo "$path"; done' readable)
+[ -z "$user" ] || ask=(runuser -u "$user" -- "${ask[@]}")  # one runuser session checks all the files
+readable=$("${ask[@]}" "${paths[@]}" 2>/dev/null)
+readable+=$'\n'$etcd_credentials  # systemd reads these for etcd, as root
+for variable in $variables; do
+  path=${paths[0]}; paths=("${paths[@]:1}")
+  [ -n "$path" ] || continue
+  case $variable in
+    *KEY_FILE) public=$(openssl pkey -in "$path" -pubout 2>/dev/null | base64 -w0) ;;
+    *) public=$(base64 -w0 < "$path" 2>/dev/null) ;;
+  esac
+  reads=no; [[ $'\n'$readable$'\n' != *$'\n'"$path"$'\n'* ]] || reads=yes
+  [ -e "$path" ] || [ -L "$path" ] || reads=missing
+  [[ $reads$variable != yes*KEY_FILE || $(stat -L -c %a "$path") == *0 ]] || reads=open
+  printf '%s %s %s %s\n' "$variable" "$reads" "$path" "$public"
+done
+[ -z "$etcd_client_cert" ] || echo etcd.auth
+"""
+)
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateFile:
+    """A certificate, key or CA bundle that a setting refers to."""
+
+    setting: str
+    path: str
+    readable: bool
+    """The user that runs etcd can read the file."""
+    pem: bytes
+    """The content, or for a key its public part. Empty if it could not be read."""
+    there: bool = True
+    """The file exists, or a symbolic link of that name does."""
+    exposed: bool = False
+    """It is a private key with permissions for users other than its owner and group."""
+
+
+@dataclass(frozen=True, slots=True)
+class Certificates:
+    """The certificate files of one member. The `host` arguments only label the problems that are returned."""
+
+    files: tuple[CertificateFile, ...]
+    has_client_certificate: bool = False
+    """Requorum queries the member with the certificate in `etcd.auth` instead of one of these."""
+    renewed: tuple[str, ...] = ()
+    """The kinds that a repair is going to replace. They count as correct. The survey itself never sets this."""
+
+    def file(self, setting: str) -> CertificateFile | None:
+        """Return the file of a setting; None if the setting is not set."""
+        return next((f for f in self.files if f.setting == setting), None)
+
+    def certificates_in(self, setting: str) -> list[x509.Certificate]:
+        """Return the certificates in the file of a setting; none if it cannot be read."""
+        file = self.file(setting)
+        return certificates_of(file.pem) if file and file.readable else []
+
+    def problems(self, conf: EtcdConfig, now: datetime, *, but: Collection[str] = (), host: str = "") -> list[Problem]:
+        """Return what would keep peers and clients from trusting this member at the time `now`.
+
+        `but` lists the kinds (`server`, `peer`) that Requorum is about to issue. Their certificates and keys are not
+        checked, and their CA files may be missing.
+        """
+        but = {*but, *self.renewed}
+        skipped = {setting for kind in but for setting in (PAIRS[kind].cert, PAIRS[kind].key)}
+        skipped |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
+        problems = [
+            Problem(
+                "certificate-unreadable",
+                host,
+                f"{f.path} ({conf.spell(f.setting)}) is missing, or etcd's user cannot read it.",
+                "Restore the file, or correct its owner and mode.",
+            )
+            for f in self.files
+            if not f.readable and f.setting not in skipped
+        ]
+        for kind, pair in PAIRS.items():
+            urls = pair.urls_in(conf)
+            if not urls or pair.is_automatic(conf):
+                continue
+            unset = [setting for setting in pair.required_settings(conf) if self.file(setting) is None]
+            if unset:
+                problems.append(_unset_problem(host, conf, pair, unset))
+            elif kind not in but:
+                problems += self._check_pair(host, pair, urls, now)
+        return problems if problems or but or self.has_client_certificate else self._check_local_access(host, conf)
+
+    @property
+    def needs_server_certificate(self) -> bool:
+        """The member must be queried with its server certificate, because the clients' CA has not signed the peer's."""
+        server, peer = (self.certificates_in(PAIRS[kind].cert) for kind in ("server", "peer"))
+        if self.has_client_certificate or not server or not peer:
+            return False
+        bundle = self.certificates_in(PAIRS["server"].ca)
+        return bool(trusted_by(server, bundle)) and not trusted_by(peer, bundle)
+
+    def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
+        """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
+        server = PAIRS["server"]
+        own = [file for file in (self.file(PAIRS["peer"].cert), self.file(server.cert)) if file]
+        ca, bundle = self.file(server.ca), self.certificates_in(server.ca)
+        signed = [file for file in own if (chain := self.certificates_in(file.setting)) and trusted_by(chain, bundle)]
+        client = next(iter(signed or own), None)
+        chain = self.certificates_in(client.setting) if client else []
+        if client is None or ca is None or not chain or not server.urls_in(conf):
+            return []
+        use = f"Requorum queries this member with {client.path} ({conf.spell(client.setting)})."
+        if not trusted_by(chain, self.certificates_in(ca.setting)):
+            summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
+            return [Problem("certificate-untrusted", host, summary, _NAME_CLIENT_CERTIFICATE)]
+        if missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
+            summary = f"{use} Its extendedKeyUsage lacks clientAuth."
+            return [Problem("certificate-usage", host, summary, _NAME_CLIENT_CERTIFICATE)]
+        return []
+
+    def _check_pair(self, host: str, pair: Pair, urls: tuple[str, ...], now: datetime) -> list[Problem]:
+        cert, key, ca = self.file(pair.cert), self.file(pair.key), self.file(pair.ca)
+        if cert is None or key is None or not cert.readable or (ca is not None and not ca.readable):
+            return []
+        try:
+            chain = x509.load_pem_x509_certificates(cert.pem)
+            bundle = x509.load_pem_x509_certificates(ca.pem) if ca else []
+        except ValueError as error:
+            summary = f"{cert.path}{f' or {ca.path}' if ca else ''} is not a PEM certificate: {error}"
+            return [Problem("certificate-unreadable", host, summary, "Restore the file.")]
+        leaf = chain[0]
+        problems = [] if is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now, replacement_advice())]
+        problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now) if ca else []
+        if key.pem and key.pem.split() != public_pem(leaf).split():
+            summary = f"{key.path} is not the key of {cert.path}."
+            problems.append(Problem("certificate-key-mismatch", host, summary, replacement_advice()))
+        if missing := missing_usages(leaf, pair.usages):
+            summary = f"The extendedKeyUsage of {cert.path} lacks {', '.join(missing)}."
+            problems.append(Problem("certificate-usage", host, summary, replacement_advice()))
+        names = names_in(leaf)
+        return problems + [
+            Problem(
+                "certificate-name-missing",
+                host,
+                f"{cert.path} is not valid for {name}. Its SAN lists {', '.join(sorted(names)) or 'nothing'}.",
+                replacement_advice(),
+            )
+            for name in (urlsplit(url).hostname or "" for url in urls)
+            if not matches_name(name, names)
+        ]
+
+    def exposed_keys(self, host: str) -> list[Problem]:
+        """Return a problem for each private key that every user of the host can access."""
+        return [
+            Problem(
+                "private-key-exposed",
+                host,
+                f"Every user of the host can read the private key {f.path}.",
+                f"Restrict it:\nchmod o= {f.path}",
+            )
+            for f in self.files
+            if f.exposed
+        ]
+
+    def uncovered_names(self, names: Iterable[str]) -> tuple[str, ...]:
+        """Return those of the given host names and addresses that the server certificate does not cover."""
+        chain = self.certificates_in(PAIRS["server"].cert)
+        if not chain:
+            return ()
+        return tuple(sorted(name for name in set(names) if not matches_name(name, names_in(chain[0]))))
+
+    def expiring(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
+        """Return a problem for each certificate or CA that expires between `now` and `before`.
+
+        Those that have already expired are left to `problems`, because a bundle may keep a replaced CA for good.
+        Raises ValueError for a file that is not PEM.
+        """
+        problems = (
+            Problem("certificate-expiring", host, f"{file.path} expires on {end:%Y-%m-%d %H:%M} UTC.", _RENEW)
+            for file in self.files
+            if file.readable and not file.setting.endswith("key-file")
+            for end in (one.not_valid_after_utc for one in x509.load_pem_x509_certificates(file.pem))
+            if now < end <= before
+        )
+        return list(dict.fromkeys(problems))
+
+
+def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[Problem]:
+    """Check that each of two members trusts the other's peer certificate. Problems are reported for the first host.
+
+    Unreadable files are left to `Certificates.problems`.
+    """
+    problems = []
+    for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
+        chain, bundle = mine.certificates_in(PAIRS["peer"].cert), theirs.certificates_in(PAIRS["peer"].ca)
+        if chain and bundle and "peer" not in mine.renewed and not trusted_by(chain, bundle):
+            summary = f"The peer certificate of {my_name} is not signed by a CA that {their_name} trusts."
+            remedy = f"Install a peer certificate and CA bundle from the cluster's CA on {one_name}."
+            problems.append(Problem("peer-certificate-untrusted", one_name, summary, remedy))
+    return problems
+
+
+def replacement_advice() -> str:
+    """Return the remedy for a certificate that a new one would correct."""
+    return (
+        f"{invocation.name('recovery')} replaces it, provided that the CA is valid and its key is on an etcd host. "
+        f"Otherwise see {RENEWAL}."
+    )
+
+
+def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]) -> Problem:
+    summary = f"The {pair.urls} URL uses HTTPS, but {conf.path} does not set {', '.join(map(conf.spell, unset))}."
+    remedy = f"Add the missing settings to {conf.path}."
+    if pair.ca in unset and pair.deprecated_ca in conf.settings:
+        summary += f" It sets the deprecated {conf.spell(pair.deprecated_ca)}."
+        remedy = f"Replace the deprecated setting:\n{RENAME_CA_SETTINGS}"
+        if conf.settings[pair.deprecated_ca].path != PATH:
+            requires = conf.spell(pair.cert.replace("cert-file", "client-cert-auth"))
+            remedy = f"Rename {conf.locate(pair.deprecated_ca)} to {conf.spell(pair.ca)}, and set {requires} to true."
+    return Problem("certificate-setting-missing", host, summary, remedy)
+
+
+def _validity_problem(
+    host: str, subject: str, certificate: x509.Certificate, now: datetime, if_expired: str
+) -> Problem:
+    """Describe a certificate that is not valid at the time `now`."""
+    start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    clock = f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
+    if now > end:
+        return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", if_expired)
+    summary = f"{subject} is not valid before {start:%Y-%m-%d}. {clock}"
+    return Problem("certificate-not-yet-valid", host, summary, _CHECK_CLOCK)
+
+
+def _check_issuer(
+    host: str,
+    chain: Sequence[x509.Certificate],
+    bundle: Sequence[x509.Certificate],
+    path: str,
+    ca_path: str,
+    now: datetime,
+) -> list[Problem]:
+    """Check that there is a valid path from a certificate to a CA in the bundle.
+
+    One path is enough: a CA that was renewed with the same key may be in the bundle next to its expired certificate.
+    """
+    issuers = trusted_by(chain, bundle)
+    if not issuers:
+        summary = f"{path} is not signed by a CA in {ca_path}."
+        return [Problem("certificate-untrusted", host, summary, "Install the right certificate or CA bundle.")]
+    valid = [ca for ca in issuers if is_valid(ca, now)]
+    if valid and trusted_by([chain[0], *(one for one in chain[1:] if is_valid(one, now))], valid):
+        return []
+    where, cas = (path, chain[1:]) if valid else (ca_path, issuers)
+    invalid = next(ca for ca in cas if not is_valid(ca, now))
+    return [_validity_problem(host, f"The CA in {where}", invalid, now, _RENEW)]
+
+
+def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:
+    """Return the CAs in a bundle that the first certificate of a chain leads to.
+
+    etcd presents every certificate in its file, so the others may serve as intermediate CAs.
+    """
+    links = list(chain[:1])
+    for link in links:  # also visits the links that the loop appends
+        links += [one for one in chain[1:] if one not in links and has_issued(one, link)]
+    return [ca for ca in bundle if any(has_issued(ca, link) for link in links)]
+
+
+def has_issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
+    """Return whether a CA has signed a certificate directly."""
+    try:
+        leaf.verify_directly_issued_by(ca)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
+def missing_usages(leaf: x509.Certificate, required: Iterable[x509.ObjectIdentifier]) -> list[str]:
+    """Return the required usages that a certificate lacks. One without extendedKeyUsage allows them all."""
+    try:
+        allowed = set(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
+    except x509.ExtensionNotFound:
+        return []
+    if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
+        return []
+    return [_USAGES[usage] for usage in required if usage not in allowed]
+
+
+def names_in(leaf: x509.Certificate) -> set[str]:
+    """Return the addresses and the lower-case names in a certificate's SAN; none if it has no SAN."""
+    try:
+        san = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return set()
+    addresses = {str(a) for a in san.get_values_for_type(x509.IPAddress)}
+    return addresses | {name.lower() for name in san.get_values_for_type(x509.DNSName)}
+
+
+def matches_name(host: str, names: Collection[str]) -> bool:
+    """Return whether a SAN (see `names_in`) covers a host name or address. A `*` matches one label."""
+    if is_address(host):
+        return str(ip_address(host)) in names
+    return not {host.lower(), f"*.{host.lower().partition('.')[2]}"}.isdisjoint(names)
+
+
+def is_address(host: str) -> bool:
+    """Return whether a text is an IP address."""
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def parse(output: str) -> Certificates:
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
+    files, lines = [], output.splitlines()
+    for line in (line for line in lines if line != "etcd.auth"):
+        fields = line.split(" ")
+        if len(fields) != 4 or fields[0] not in _VARIABLES or fields[1] not in ("yes", "no", "missing", "open"):
+            raise ValueError(
+                f"expected the variable, access, path and content of a certificate file, found {line[:200]!r}"
+            )
+        variable, access, path, content = fields
+        try:
+            pem = base64.b64decode(content, validate=True)
+        except ValueError as error:
+            raise ValueError(f"expected a certificate file in base64, found {line[:200]!r} ({error})") from None
+        readable = access in ("yes", "open")
+        files.append(CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open"))
+    return Certificates(tuple(files), "etcd.auth" in lines)
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`: each file's variable, access and path."""
+    return "".join(f"{line.rpartition(' ')[0]}\n" for line in output.splitlines())

@@ -1,0 +1,1 @@
+"""etcd's state, from its API, its files and its log."""

@@ -1,0 +1,100 @@
+"""Read from etcd's service log whether it crashes on its data.
+
+The survey reads only part of a database, so damaged files can look intact. A crash counts only if it ended the last
+start, its message blames the data, and the files have not been changed since.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+
+from requorum.etcd.storage.data_dir import Crash
+from requorum.facts.deployment.runtime import LOG
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.parsing.etcd_log import readable_log
+
+FATAL = (
+    r'"level":"(fatal|panic)"| C \| |^[^ ]+ ([^ ]+ [^ ]+: )?(panic|fatal error): '
+    "|failed to verify flags|error verifying flags|flag provided but not defined|invalid (boolean )?value .* for "
+    "|has been permanently removed|Failed at step |docker: Error"
+    # Up to 3.4, etcd writes to the journal without a level.
+    "|^[^ ]+ ([^ ]+ [^ ]+: )?((open|read) wal error|wal(pb)?: (crc mismatch|file not found|max entry size)"
+    "|database file .* (missing|does not match))"
+)
+"""Matches a log line, with its time, in which etcd or its launcher says why it exits."""
+_STARTED = "ready to serve client requests|is starting a new election"
+"""Matches a line that etcd logs only after it has loaded its data."""
+
+COMMAND = f"""#: the last fatal error in etcd's service log
+{LOG}{IS_RUNNING}
+! etcd_lives 120 || exit 0
+changed=$(stat -Lc %Z "$etcd_data_dir"/member{{,/snap,/snap/db}} "$etcd_wal_dir"/{{,*.wal}} 2>/dev/null | sort -n | tail -n 1)
+! etcd_lives || changed=  # the next start in a crash loop has touched the files
+echo "${{changed:-0}}"
+timed_log 3000 2>/dev/null | grep -aE -A 16 '{FATAL}|{_STARTED}' | tail -n 60 | cut -c 1-800
+true
+"""
+
+_LINE = re.compile(r"(\d{4}-[^\s.]+)(?:\.\d+)?(\S*) (?:\S+ \S+\[\d+\]: )?(.*)")
+_DAMAGE = re.compile(
+    r"invalid (page type|freelist page|database)|freepages: |page expected to be|page \d+( already freed|: )|checksum error"
+    r"|high water mark|crc mismatch|walpb: |\bwal: |(cannot|failed to) unmarshal|failed to find database snapshot"
+    r"|recover(ing| v3) backend from snapshot|state\.commit \d+ is out of range|database file .* (missing|does not match)"
+    r"|unexpected smaller revision",
+    re.IGNORECASE,
+)
+_CONTRADICTED = re.compile(
+    r"tocommit\(\d+\) is out of range|found data inconsistency with peers|checkInitialHashKV failed"
+)
+_OTHER_CAUSE = re.compile(
+    r"permission denied|not permitted|no space left|quota exceeded|read-only file system|too many open files"
+    r"|allocate memory|out of memory|already locked"
+)
+_ENVIRONMENT = re.compile(
+    r"verify(ing)? flags|flag provided|invalid (boolean )?value|conflicting environment| --[a-z]+-|listen tcp|no such host"
+    r"|x509|tls: |\.(crt|key|pem)\b|Failed at step |docker: Error|[Dd]ependency failed|oom-kill|flocked|input/output error"
+)
+_BAD_ACCESS = re.compile(r"panic: runtime error|fatal error: fault")
+_FRAME = re.compile(r"(?!runtime[./]|panic\()[\w./-]+\.[\w(*).]+\(.*\)$")
+_SLACK_SECONDS = 1
+"""The log and the files have their times in whole seconds."""
+
+
+def parse(output: str) -> Crash | None:
+    """Return the crash in the output of COMMAND; None if there is none, or if the data is not its cause."""
+    changed, _, log = output.partition("\n")
+    lines = list(_timed_lines(log))
+    fatal = [index for index, (_, text) in enumerate(lines) if re.search(FATAL, f"time {text}")]
+    if not fatal or not changed.isdecimal():
+        return None
+    at, after = lines[fatal[-1]][0], [text for _, text in lines[fatal[-1] + 1 :]]
+    if int(changed) > at + _SLACK_SECONDS or any(re.search(_STARTED, text) for text in after):
+        return None
+    # etcd logs a record with the details, and then panics with only its message.
+    said = [readable_log(lines[index][1]) for index in fatal if lines[index][0] >= at - _SLACK_SECONDS]
+    if any(map(_OTHER_CAUSE.search, said)):
+        return None
+    for text in said:
+        is_damaged = bool(_DAMAGE.search(text) or (_BAD_ACCESS.match(text) and _is_in_bbolt(after)))
+        if is_damaged or _CONTRADICTED.search(text):
+            return Crash("".join(filter(str.isprintable, text))[:200], is_damaged)
+    return None
+
+
+def has_outside_cause(log: str) -> bool:
+    """Return whether the lines of a failed start blame the settings or the host, which new data would not change."""
+    return bool(_OTHER_CAUSE.search(log) or _ENVIRONMENT.search(log))
+
+
+def _timed_lines(log: str) -> Iterator[tuple[float, str]]:
+    for found in filter(None, map(_LINE.match, log.splitlines())):
+        with suppress(ValueError):
+            yield datetime.strptime(found[1] + found[2], "%Y-%m-%dT%H:%M:%S%z").timestamp(), found[3]
+
+
+def _is_in_bbolt(trace: Sequence[str]) -> bool:
+    """Return whether the innermost frame outside Go's runtime is in the library that reads the database."""
+    return "bolt" in next(filter(_FRAME.match, trace), "")

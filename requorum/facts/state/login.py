@@ -1,0 +1,86 @@
+"""Whether a member has authentication enabled, and the certificate with which Requorum connects to it."""
+
+from __future__ import annotations
+
+import base64
+import shlex
+from dataclasses import dataclass
+
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from requorum.facts.pki.certificates import missing_usages
+from requorum.facts.shell import CTL
+
+CERTIFICATE_COMMAND = (
+    "#: the client certificate\n"
+    + CTL
+    + r"""
+own_access
+printf '%s\n' "$cert" "$key"
+sed -n '/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p' "$cert" 2>/dev/null | base64 -w0; echo  # the file may contain the key too
+openssl pkey -in "$key" -passin pass: -pubout 2>/dev/null | base64 -w0; echo
+"""
+)
+
+# Only 3.5 and later have `auth status`. Every release refuses an unknown user if authentication is enabled, and ignores
+# the login otherwise. The attempt writes nothing, but it needs quorum.
+ENABLED_COMMAND = (
+    "#: whether authentication is enabled\n"
+    + CTL
+    + r"""
+etcd_login=requorum-probe:none
+if output=$(ctl get requorum/probe 2>&1); then echo no
+elif [[ $output == *'authentication failed'* ]]; then echo yes
+else echo "$output" >&2; exit 1; fi
+"""
+)
+
+ROOT_COMMAND = f"#: a request that needs the role root\n{CTL}ctl user list > /dev/null"
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCertificate:
+    """The certificate that etcdctl presents on one host."""
+
+    path: str
+    key_path: str
+    chain: tuple[x509.Certificate, ...]
+    """Empty if the file cannot be read."""
+    public_key: bytes
+    """The public part of the key, in PEM; empty if it cannot be read."""
+
+    @property
+    def common_name(self) -> str:
+        """The name that etcd takes for the user; empty if there is none."""
+        names = self.chain[0].subject.get_attributes_for_oid(NameOID.COMMON_NAME) if self.chain else []
+        return str(names[-1].value) if names else ""
+
+    @property
+    def allows_clients(self) -> bool:
+        """Whether the certificate's extendedKeyUsage, if it has one, allows client authentication."""
+        return not missing_usages(self.chain[0], [ExtendedKeyUsageOID.CLIENT_AUTH])
+
+
+def parse_certificate(output: str) -> ClientCertificate:
+    """Parse the output of CERTIFICATE_COMMAND. Raises ValueError if it is malformed."""
+    path, key_path, certificates, public_key = output.splitlines()
+    try:
+        chain = tuple(x509.load_pem_x509_certificates(base64.b64decode(certificates)))
+    except ValueError:
+        chain = ()
+    return ClientCertificate(path, key_path, chain, base64.b64decode(public_key))
+
+
+def parse_enabled(output: str) -> bool:
+    """Parse the output of ENABLED_COMMAND. Raises ValueError if it is malformed."""
+    if output.strip() not in ("yes", "no"):
+        raise ValueError(f"expected yes or no, found {output[:200]!r}")
+    return output.strip() == "yes"
+
+
+def roles_command(user: str) -> str:
+    """Return the command that prints a user's roles, and nothing if there is no such user."""
+    return f"""{CTL}output=$(ctl user get -- {shlex.quote(user)} 2>&1) || [[ $output == *'user name not found'* ]] ||
+  {{ echo "$output" >&2; exit 1; }}
+sed -n 's/^Roles://p' <<< "$output\""""

@@ -1,0 +1,206 @@
+"""What a member reports over the v2 API, including `cluster-health`.
+
+Source: etcd's etcdctl/ctlv2, 3.2 to 3.5. etcd 3.2 and 3.3 serve the v2 API by default, 3.4 and 3.5 only with
+`enable-v2`, and 3.6 not at all.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from requorum import bundle
+from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.versions import capabilities
+from requorum.facts.deployment.runtime import FIND
+from requorum.facts.machine.process import IS_RUNNING, TRUE, Process
+from requorum.facts.machine.service import Unit
+from requorum.facts.shell import CTL
+from requorum.facts.state.api import MemberList
+
+CTL2 = r"""
+ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the credentials of `ctl`
+  local url ca cert key etcdctl words
+  own_access
+  words=(--no-sync --endpoints="$url" --timeout 30s --total-timeout 60s)  # the defaults, 2 s and 5 s, are too short under load
+  [ -n "$ca" ] && words+=(--ca-file="$ca")
+  [ -n "$cert" ] && words+=(--cert-file="$cert" --key-file="$key")
+  etcdctl=$(tool etcdctl) || { echo "no etcdctl was found" >&2; return 127; }
+  ETCDCTL_API=2 ETCDCTL_USERNAME=$etcd_login with_names "$etcdctl" "${words[@]}" "$@"
+}
+ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
+  etcd_login=$etcd_login timeout "$1" \
+    bash -c "$(declare -f addresses_for dial with_names own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
+}
+"""
+"""Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""
+
+COMMAND = (
+    "#: v2 API status\n"
+    + CTL
+    + CTL2
+    + FIND
+    + IS_RUNNING
+    + r"""
+etcdctl=$(tool etcdctl) || exit 0  # an image's etcdctl is available only while etcd is running
+echo there=yes
+words=$(ETCDCTL_API=2 "$etcdctl" --help 2>&1)
+for word in backup cluster-health; do grep -q "^\s*$word\s" <<< "$words" && echo "knows=$word"; done
+# A member serves no client until it has had a leader, so every query would time out.
+find_runtime
+if ! has_own_unit; then
+  etcd_lives || exit 0
+else
+  [ "$(systemctl show "$unit" -p ActiveState)" = ActiveState=active ] || exit 0
+fi
+echo asked=yes
+if grep -q '^\s*cluster-health\s' <<< "$words"; then
+  # A read works without a leader; the member list does not.
+  if said=$(ctl2 --timeout 1s --total-timeout 2s ls / 2>&1); then
+    echo served=yes
+    [ -z "$said" ] || echo keys=yes
+    [ -z "$with_health" ] || (ctl2_within 2 --timeout 1s cluster-health 2>&1 | sed 's/^/health=/') &
+    said=$(ctl2 --timeout 1s --total-timeout 2s member list 2>/dev/null) && sed 's/^/member=/' <<< "$said"
+  else
+    echo "error=$(tail -n 1 <<< "$said")"
+  fi
+fi
+wait
+true
+"""
+)
+WITH_HEALTH_COMMAND = COMMAND.replace("\n", "\nwith_health=yes\n", 1)
+"""Also runs `cluster-health`, which waits a second for each host that is down."""
+
+DENIED = "Insufficient credentials"
+"""In the error for a request that v2 authentication refuses."""
+
+_MEMBER = re.compile(r"([0-9a-f]+)(?:\[unstarted\])?: (?:name=(\S*) )?peerURLs=(\S*)(?: clientURLs=(\S*))?.*")
+_FLAG = re.compile(r"--?enable-v2(?:=(\w+))?(?![\w-])")
+
+
+@dataclass(frozen=True, slots=True)
+class V2Member:
+    """One entry of the v2 API's member list."""
+
+    id: int
+    name: str
+    peer_urls: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class V2:
+    """A member's responses over the v2 API, and what the host's etcdctl supports."""
+
+    there: bool = False
+    """The host has an etcdctl at the moment."""
+    supports_v2: bool = False
+    """That etcdctl supports the v2 API."""
+    supports_backup: bool = False
+    """That etcdctl has the v2 `backup` command."""
+    asked: bool = False
+    """The member was running, so it was queried."""
+    served: bool = False
+    """The member responded over the v2 API."""
+    members: tuple[V2Member, ...] = ()
+    health: tuple[str, ...] = ()
+    """The output of `cluster-health`."""
+    error: str = ""
+    """etcdctl's error if the member did not respond."""
+    has_keys: bool = False
+
+    @property
+    def denied(self) -> bool:
+        """Whether the member refused to list its keys because v2 authentication is enabled."""
+        return DENIED in self.error
+
+    @property
+    def has_quorum(self) -> bool:
+        """Whether the v2 API reports a healthy member. A healthy member has a leader, and therefore quorum."""
+        return any(" is healthy: " in line for line in self.health)
+
+    def differences(self, listed: MemberList | None) -> list[str]:
+        """Return how the v2 member list differs from the v3 one; empty if they agree or either is unknown."""
+        if not self.members or listed is None:
+            return []
+        v2 = {m.id: (m.name, frozenset(m.peer_urls)) for m in self.members}
+        v3 = {m.id: (m.name, frozenset(m.peer_urls)) for m in listed.members}
+        return [
+            f"Member {id_:x}: the v2 API lists {_describe(v2.get(id_))}, but the v3 API lists {_describe(v3.get(id_))}."
+            for id_ in sorted(v2.keys() | v3.keys())
+            if v2.get(id_) != v3.get(id_)
+        ]
+
+
+NOT_QUERIED = V2()
+
+MANUAL_V2_ADVICE = (
+    "If members are missing, recover this cluster manually, ending with `member remove ID` and `member add NAME URL`. "
+    f"{bundle.shown('docs/guides/v2-data.md')} has the commands, with and without quorum."
+)
+"""The advice for an etcd that has only the v2 API."""
+
+V3_DOWN_ADVICE = (
+    "The cluster has quorum, so it must not be forced. "
+    "Requorum needs the v3 API to remove, add and verify members, and that API does not respond. "
+    "Check for authentication, a proxy, or an etcdctl of another release."
+)
+"""The advice for a member that responds over the v2 API but not over the v3 API."""
+
+
+def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], version: str) -> bool:
+    """Return whether the v2 API is enabled by a flag, a setting, or the default of this version.
+
+    A running process takes precedence over the configuration files.
+    """
+    can = capabilities(version)
+    if not can.has_v2:
+        return False
+    for process in processes:
+        if process.has_arguments and not process.config_file:
+            return _enabled(" ".join(process.argv), process.environ, by_default=can.v2_by_default)
+    if conf.launch is not None:
+        return conf.get("enable-v2") in TRUE if conf.get("enable-v2") else can.v2_by_default
+    return _enabled(unit.exec_start, conf.environment, by_default=can.v2_by_default)
+
+
+def _enabled(command_line: str, variables: Mapping[str, str], *, by_default: bool) -> bool:
+    flags = _FLAG.findall(command_line)
+    if flags:
+        return not flags[-1] or flags[-1] in TRUE
+    variable = variables.get("ETCD_ENABLE_V2", "")
+    return variable in TRUE if variable else by_default
+
+
+def parse(output: str) -> V2:
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
+    found: dict[str, list[str]] = {}
+    for line in output.splitlines():
+        key, equals, value = line.partition("=")
+        if not equals or key not in ("there", "knows", "asked", "served", "keys", "error", "member", "health"):
+            raise ValueError(f"expected a line of the v2 API's status, found {line[:200]!r}")
+        found.setdefault(key, []).append(value.strip())
+    return V2(
+        there="there" in found,
+        supports_v2="cluster-health" in found.get("knows", []),
+        supports_backup="backup" in found.get("knows", []),
+        asked="asked" in found,
+        served="served" in found,
+        has_keys="keys" in found,
+        members=tuple(_member(line) for line in found.get("member", []) if line),
+        health=tuple(line for line in found.get("health", []) if line),
+        error=" ".join(found.get("error", [])),
+    )
+
+
+def _member(line: str) -> V2Member:
+    found = _MEMBER.fullmatch(line)
+    if not found:
+        raise ValueError(f"expected a line of the v2 member list, found {line[:200]!r}")
+    urls = tuple(url.rstrip("/") for url in found[3].split(",") if url)
+    return V2Member(int(found[1], 16), found[2] or "", urls)
+
+
+def _describe(member: tuple[str, frozenset[str]] | None) -> str:
+    return f"{member[0] or 'no name'} at {', '.join(sorted(member[1]))}" if member else "nothing"

@@ -1,0 +1,188 @@
+"""What follows from Compose's report about a service. The reports here are fakes."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from requorum.etcd.config.compose.project import Created, Project
+from requorum.etcd.config.compose.source import ComposeSource
+from requorum.etcd.config.model import ConfigError, EtcdConfig, Port
+from requorum.facts.deployment import compose_settings, config_files
+from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.remote.recording import recorded_output
+
+PROJECT = Project("kv", "etcd", "/kv", ("/kv/compose.yaml",))
+COMMAND = ("etcd", "--data-dir=/data", "--advertise-client-urls=http://kv:2379")
+ANONYMOUS = f"/docker/volumes/{'a' * 64}/_data"
+VOLUMES = {
+    "plain": {"name": "kv_plain"},
+    "external": {"name": "kv_external", "external": True},
+    "bound": {"name": "kv_bound", "driver_opts": {"o": "bind", "device": "/ssd"}},
+    "nfs": {"name": "kv_nfs", "driver_opts": {"type": "nfs", "device": ":/export"}},
+}
+NETWORKS = {"lan": {"driver": "macvlan"}, "shared": {"external": True}}
+PORTS = [{"published": "2379", "target": 2379}]
+
+
+def volume(source: str = "") -> list[dict[str, str]]:
+    return [{"type": "bind" if source.startswith("/") else "volume", "source": source, "target": "/data"}]
+
+
+def container(source: str = "") -> Created:
+    names = (("/data", source.split("/")[-2]),) if source.endswith("/_data") else ()
+    return Created("etcd:3", command=COMMAND, mounts=((source, "/data"),) if source else (), volume_names=names)
+
+
+def reported(**keys: object) -> Files:
+    service = {"image": "etcd:3", "command": COMMAND, "network_mode": "host", "volumes": volume("/srv"), **keys}
+    answers = {
+        "compose": json.dumps({"services": {"etcd": service}, "volumes": VOLUMES, "networks": NETWORKS}),
+        **{f"volume kv_{name}": f"absent\n/docker/volumes/kv_{name}/_data\n" for name in VOLUMES},
+        "volume kv_external": 'reported\n\n{"Options": {"o": "bind", "device": "/external"}}',
+        "image old": '{"Id": "old"}',
+        "image etcd:2": "",
+    }
+    texts = {"/kv/compose.yaml": f"services:\n  etcd:\n    command: {' '.join(COMMAND)}\n"}
+    return Files(texts, ("/kv/.env",), answers={**answers, "image etcd:3": '{"Id": "new"}'})
+
+
+def read(files: Files, created: Created | None = None) -> EtcdConfig:
+    return compose_settings.read_settings("a", PROJECT, created, files)
+
+
+@pytest.mark.parametrize(
+    ("volumes", "created", "path"),
+    [
+        (volume("/srv"), container("/srv"), "/srv"),
+        (volume("/srv"), replace(container("/srv"), image="renamed", image_id="new"), "/srv"),
+        (volume("plain"), None, "/docker/volumes/kv_plain/_data"),
+        (volume("plain"), container("/linked/volumes/kv_plain/_data"), "/docker/volumes/kv_plain/_data"),
+        (volume("bound"), container("/docker/volumes/kv_bound/_data"), "/ssd"),
+        (volume("external"), container("/docker/volumes/kv_external/_data"), "/external"),
+        (volume(), container(ANONYMOUS), ANONYMOUS),
+        ([], container(ANONYMOUS), ANONYMOUS),
+    ],
+)
+def test_data_is_found_on_the_host(volumes: object, created: Created | None, path: str) -> None:
+    assert read(reported(volumes=volumes), created).data_dir == path
+
+
+@pytest.mark.parametrize(
+    ("files", "created", "code", "says"),
+    [
+        (reported(volumes=[]), container(), "data-in-container", "docker cp -a kv-etcd-1:/data"),
+        (reported(), container(), "data-in-container", "Do not remove"),
+        (reported(), replace(container("/srv"), command=("etcd",)), "data-in-container", "/default.etcd"),
+        (reported(volumes=volume()), None, "data-in-container", "docker volume ls"),
+        (reported(volumes=volume("nfs")), container("/docker/volumes/kv_nfs/_data"), "data-in-container", "local"),
+        (reported(), container("/home/op/data"), "settings-not-applied", "would use /srv"),
+        (reported(command=[*COMMAND, "--name=b"]), None, "config-unreadable", "another value of ETCD_NAME"),
+        (reported() | Files(answers={"compose": ""}), None, "config-unreadable", "-f /kv/compose.yaml config"),
+        (reported() | Files(answers={"no-plugin": "1.29.2"}), None, "compose-missing", "docker-compose 1.29.2"),
+        (replace(reported(), texts={}, missing=PROJECT.files), None, "config-missing", "/kv/compose.yaml"),
+        (reported(network_mode="bridge"), None, "port-not-published", "127.0.0.1:2379:2379"),
+        (reported(network_mode="bridge", networks=["shared"]), None, "port-not-published", "127.0.0.1:2379:2379"),
+        (reported(network_mode="bridge", networks=["lan"], ports=PORTS), None, "port-not-published", "macvlan"),
+        (reported(), replace(container("/srv"), command=(*COMMAND, "--wal-dir=/w")), "data-in-container", "/w,"),
+    ],
+)
+def test_refusals(files: Files, created: Created | None, code: str, says: str) -> None:
+    with pytest.raises(DiscoveryError) as raised:
+        read(files, created)
+    problem = raised.value.problem
+    assert (problem.code, raised.value.is_blank) == (code, False)
+    assert says in problem.summary + problem.remedy
+
+
+@pytest.mark.parametrize(("address", "reached"), [("", "127.0.0.1"), ("192.0.2.1", "192.0.2.1"), ("::", "[::1]")])
+def test_member_is_reached_through_its_published_port(address: str, reached: str) -> None:
+    conf = read(reported(network_mode="bridge", ports=[{"host_ip": address, "published": "12379", "target": 2379}]))
+    assert conf.local_client_urls == ("http://kv:12379", f"http://{reached}:12379")
+    assert (conf.client_urls, conf.client_ports) == (("http://kv:2379",), {12379})
+
+
+def test_name_from_extra_hosts_is_resolved() -> None:
+    conf = read(reported(extra_hosts=["kv=192.0.2.1"]))
+    assert conf.local_client_urls == ("http://192.0.2.1:2379",)
+
+
+def compared(files: Files, **existing: Any) -> ComposeSource:
+    source = read(files, replace(container("/srv"), **existing)).source
+    assert isinstance(source, ComposeSource)
+    return source
+
+
+def with_variable(key: str, written: str, value: str, **keys: object) -> Files:
+    files = reported(environment={key: value}, **keys)
+    return files | Files({path: f"{text}    environment: ['{key}={written}']\n" for path, text in files.texts.items()})
+
+
+def test_another_image_does_not_stop_the_survey() -> None:
+    assert "name etcd:2 in" in compared(reported(), image="etcd:2").image_problems[0].remedy
+    assert "docker tag old etcd:3" in compared(reported(), image_id="old").image_problems[0].remedy
+    assert compared(reported(), image_id="new").image_problems == ()
+
+
+@pytest.mark.parametrize(
+    ("key", "old", "written", "new", "says"),
+    [
+        ("ETCD_CLIENT_CERT_AUTH", "true", "${AUTH:-false}", "false", ["ETCD_CLIENT_CERT_AUTH from true to false"]),
+        ("ETCD_CLIENT_CERT_AUTH", "true", "${AUTH:-true}", "true", []),
+        ("ETCD_AUTH_TOKEN", "s3cret", "$TOKEN", "", ["the value of ETCD_AUTH_TOKEN"]),
+        ("PASSWORD", "s3cret", "$PASSWORD", "", ["the value of PASSWORD"]),
+        ("ETCD_QUOTA_BACKEND_BYTES", "8", "${Q:-2}", "2", ["ETCD_QUOTA_BACKEND_BYTES from 8 to 2"]),
+        ("ETCD_QUOTA_BACKEND_BYTES", "2", "8", "8", []),
+        ("ETCD_INITIAL_CLUSTER_STATE", "new", "${STATE:-existing}", "existing", []),
+    ],
+)
+def test_variables_are_compared_with_the_container(key: str, old: str, written: str, new: str, says: list[str]) -> None:
+    source = compared(with_variable(key, written, new), environment={key: old, "NO_PROXY": "added-by-docker"})
+    assert [one.text for one in source.differences] == says
+
+
+def test_flags_mounts_ports_and_the_user_are_compared_with_the_container() -> None:
+    source = compared(
+        reported(network_mode="bridge", ports=PORTS, user="0"),
+        command=(*COMMAND, "--client-cert-auth"),
+        mounts=(("/srv/", "/data"), ("/home/op/dumps", "/dumps")),
+        ports=(Port("127.0.0.1", 2379, 2379),),
+        user="1000",
+        hosts=(("kv", "192.0.2.1"),),
+    )
+    assert [one.text for one in source.differences] == [
+        "--client-cert-auth from true to nothing",
+        "the mount at /dumps from /home/op/dumps to nothing",
+        "`user` from 1000 to 0",
+        "`ports` from 127.0.0.1:2379:2379 to 0.0.0.0:2379:2379",
+        "`extra_hosts` from kv=192.0.2.1 to nothing",
+    ]
+
+
+@pytest.mark.parametrize("key", ["ETCD_CERT_FILE", "ETCD_CONFIG_FILE"])
+def test_a_file_in_the_operators_home_is_not_called_missing(key: str) -> None:
+    volumes = [*volume("/srv"), {"type": "bind", "source": "/root/kv", "target": "/c"}]
+    files = with_variable(key, "/c/file", "/c/file", volumes=volumes) | Files(missing=("/root/kv/file",))
+    with pytest.raises(DiscoveryError, match="the mount at /c from /home/op/kv to /root/kv"):
+        compared(files, mounts=(("/srv", "/data"), ("/home/op/kv", "/c")))
+
+
+def test_compose_must_confirm_an_edit() -> None:
+    conf = read(reported())
+    edited = Files(conf.edits({"name": "b"}))
+    assert compose_settings.updated(conf.source, reported(command=[*COMMAND, "--name=b"]) | edited) == conf.source
+    assert compose_settings.updated(conf.source, reported(volumes=volume("/other"))) is None
+    with pytest.raises(ConfigError, match="another value of --name"):
+        compose_settings.updated(conf.source, reported() | edited)
+
+
+def test_answers_are_not_recorded() -> None:
+    command = config_files.command([], "answer compose s3cret")
+    output = subprocess.run(["bash", "-c", command], capture_output=True, text=True, check=True).stdout
+    assert config_files.parse(output).answers == {"compose": "s3cret"}
+    assert recorded_output(command, output) == ""

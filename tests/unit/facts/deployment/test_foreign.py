@@ -1,0 +1,124 @@
+"""An etcd that another tool has to recover is named, on a fake host. Its Docker is stopped."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from requorum.facts.deployment.entry_script import check_command
+from tests.unit.etcd.units import DEBIAN, DEFAULT, OWN, VENDOR, flags, unit
+from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
+from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.local_shell import stand_in
+
+BITNAMI = ["/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh"]
+
+
+@pytest.fixture
+def host(tmp_path_factory: pytest.TempPathFactory) -> FakeSystemdHost:
+    return FakeSystemdHost(tmp_path_factory.mktemp("host"))
+
+
+def add_container(
+    host: FakeSystemdHost, name: str, labels: dict[str, str], image: str = "coreos/etcd:v3", *, is_retired: bool = False
+) -> None:
+    stand_in(host.root / "fakes", "docker", "exit 1")
+    state, policy = ({"Status": "exited"}, "unless-stopped") if is_retired else ({}, "always")
+    config = {"ID": f"id-{name}", "Name": f"/{name}", "State": state, "Config": {"Image": image, "Labels": labels}}
+    files = {"config.v2.json": config, "hostconfig.json": {"RestartPolicy": {"Name": policy}}}
+    host.write({f"/var/lib/docker/containers/{name}/{file}": json.dumps(value) for file, value in files.items()})
+
+
+def service(name: str) -> dict[str, str]:
+    labels = {"project": "kv", "service": name, "project.working_dir": "/kv"}
+    return {f"com.docker.compose.{key}": value for key, value in labels.items()}
+
+
+def assert_named(host: FakeSystemdHost, code: str, found: str, tool: str) -> None:
+    error = error_on(host)
+    assert (error.problem.code, error.is_blank) == (code, False)
+    assert found in error.problem.summary
+    assert tool in error.problem.remedy
+
+
+@pytest.mark.parametrize("has_package", [False, True], ids=["alone", "with the package that has etcdctl"])
+@pytest.mark.parametrize(
+    ("program", "path"),
+    [
+        ("k3s", "/var/lib/rancher/k3s/server/db/etcd/member"),
+        ("rke2", "/usr/local/lib/systemd/system/rke2-server.service"),
+    ],
+)
+def test_distribution_is_named(host: FakeSystemdHost, program: str, path: str, has_package: bool) -> None:
+    host.write({path: "", **({VENDOR: DEBIAN, DEFAULT: ""} if has_package else {})})
+    assert_named(host, "etcd-managed-elsewhere", path, f"  {program} server --cluster-reset\n")
+
+
+def test_member_next_to_k3s_and_a_container_is_found(host: FakeSystemdHost) -> None:
+    host.write({f"{SYSTEM}/k3s.service": unit("ExecStart=/usr/local/bin/k3s server"), OWN: MEMBER})
+    add_container(host, "old", {}, "bitnami/etcd")
+    assert (found_on(host).unit, host.round_trips) == ("etcd.service", 1)
+
+
+@pytest.mark.parametrize(
+    ("labels", "code", "tool"),
+    [
+        ([{}], "container-undescribed", "etcdutl snapshot restore"),
+        ([{"io.rancher.rke.container.name": "etcd"}], "etcd-managed-elsewhere", "rke etcd snapshot-restore"),
+        ([service("a"), service("b")], "several-members-on-host", "etcdutl snapshot restore"),
+    ],
+)
+def test_containers_are_named(host: FakeSystemdHost, labels: list[dict[str, str]], code: str, tool: str) -> None:
+    for number, own in enumerate(labels):
+        add_container(host, f"kv-{number}", own)
+    assert_named(host, code, "kv-0 (image coreos/etcd:v3, Docker is stopped)", tool)
+
+
+def test_unit_that_only_starts_a_container_does_not_describe_it(host: FakeSystemdHost) -> None:
+    host.write({OWN: unit("ExecStart=/usr/bin/podman start -a etcd")})
+    assert_named(host, "container-undescribed", "etcd.service uses `podman start`", "Quadlet")
+
+
+@pytest.mark.parametrize("runner", ["unit", "compose"])
+def test_bitnami_is_refused(host: FakeSystemdHost, runner: str) -> None:
+    if runner == "unit":
+        host.write({OWN: unit(f"ExecStart=/usr/bin/docker run -v /d:/var/lib/etcd bitnami/etcd:3.5{flags()}")})
+    else:
+        add_container(host, "kv", service("etcd"), "bitnami/etcd:3.5")
+    assert_named(host, "entry-script-changes-members", "bitnami/etcd:3.5", "ETCD_START_FROM_SNAPSHOT")
+
+
+@pytest.mark.parametrize(
+    ("image", "words", "is_refused"),
+    [
+        ("mirror.example.com/kv", BITNAMI, True),
+        ("mirror.example.com/etcd:3.5.16-debian-12-r1", [], True),
+        ("bitnamilegacy/etcd", [], True),
+        ("bitnami/etcd", [BITNAMI[0], "etcd"], False),
+        ("etcd", ["sh", "-c", "etcdctl member add a; exec etcd"], True),
+        ("etcd", ["sh", "-c", "etcdctl member list; exec etcd"], False),
+    ],
+)
+def test_only_a_command_that_changes_members_is_refused(image: str, words: list[str], is_refused: bool) -> None:
+    assert bool(check_command("h", image, words)) is is_refused
+
+
+def test_a_mirror_of_bitnami_is_recognized_by_its_mount_point(host: FakeSystemdHost) -> None:
+    host.write({OWN: unit("ExecStart=/usr/bin/podman run -v /d:/bitnami/etcd mirror.example.com/etcd:3")})
+    assert_named(host, "entry-script-changes-members", "Bitnami", "entrypoint")
+
+
+@pytest.mark.parametrize("state", ["enabled", "disabled", "masked"])
+def test_another_applications_etcd_is_not_preferred_to_a_stopped_unit(host: FakeSystemdHost, state: str) -> None:
+    host.write({OWN: MEMBER})
+    host.state("etcd.service", "inactive", state)
+    add_container(host, "gateway-etcd", service("etcd"), "bitnami/etcd")
+    assert_named(host, "unit-ambiguous", "gateway-etcd", "unit: NAME")
+
+
+def test_a_service_that_was_stopped_for_good_does_not_rival_a_unit(host: FakeSystemdHost) -> None:
+    host.write({OWN: MEMBER})
+    host.state("etcd.service", "active", "enabled")
+    add_container(host, "old", service("etcd"), "bitnami/etcd", is_retired=True)
+    assert found_on(host).unit == "etcd.service"

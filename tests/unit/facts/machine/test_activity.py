@@ -1,0 +1,88 @@
+"""The probes run against a fake etcd, which is a real process with a loopback port."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from requorum.facts.machine import activity
+from requorum.facts.machine.activity import State
+from requorum.facts.machine.process import Process
+from requorum.facts.network import peers
+from requorum.facts.network.peers import Outcome
+from tests.unit.builders import conf
+
+PROCESS = Process(1, 0, ("etcd",), {})
+LISTEN = "import socket\ns = socket.create_server(('127.0.0.1', 0))\nprint(s.getsockname()[1], flush=True)\n"
+ANSWER = "while True:\n c = s.accept()[0]\n c.recv(4096) and c.send(b'HTTP/1.0 200 OK\\r\\n\\r\\n')\n c.close()"
+LOAD = "import time\nwhile True: open('/dev/zero', 'rb').read(1 << 20); time.sleep(0.1)"
+
+
+@contextmanager
+def fake_etcd(behaviour: str) -> Iterator[tuple[subprocess.Popen[str], str]]:
+    with subprocess.Popen([sys.executable, "-c", LISTEN + behaviour], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout
+            yield process, f"http://127.0.0.1:{int(process.stdout.readline())}"
+        finally:
+            process.kill()
+
+
+def output_of(script: str) -> str:
+    return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False, timeout=60).stdout
+
+
+@pytest.mark.parametrize(("behaviour", "state"), [(ANSWER, State.WAITING), (ANSWER, State.HUNG), (LOAD, State.BUSY)])
+def test_process_is_observed(behaviour: str, state: State, tmp_path: Path) -> None:
+    with fake_etcd(behaviour) as (process, url):
+        if state is State.HUNG:
+            process.send_signal(signal.SIGSTOP)
+        settings = conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS=url)
+        command = activity.command(settings, process.pid, has_status=False, is_thorough=False)
+        said = output_of(f"etcd_data_dir={tmp_path}\n{command}")
+    assert activity.parse(said.replace("young=yes\n", ""), PROCESS).state is state
+
+
+@pytest.mark.parametrize(
+    ("head", "sample", "count", "state"),
+    [
+        ("answer=SILENT", "5 0 0 1{} 9", 7, State.HUNG),
+        ("answer=SILENT", "5 0 0 1{} 9", 6, State.WAITING),
+        ("answer=SILENT\nyoung=yes", "5 0 0 1{} 9", 7, State.BUSY),
+        ("answer=SILENT", "5 {} 0 1 9 44", 7, State.BUSY),
+        ("answer=SILENT", "5 0 0 1{} 9 44", 7, State.STUCK_IN_IO),
+        ("answer=UNREACHABLE timed out", "5 0 0 1{} 9", 7, State.WAITING),
+        ("answer=ANSWERED", "5 0 0 1 9{}", 2, State.BUSY),
+    ],
+    ids=["deadlock", "cut off", "starting", "slow disk", "dead disk", "firewall", "snapshot"],
+)
+def test_samples_are_judged(head: str, sample: str, count: int, state: State) -> None:
+    output = "\n".join((head, *(f"sample={sample.format(n)}" for n in range(count))))
+    assert activity.parse(output, PROCESS).state is state
+
+
+def test_each_outcome_of_a_request() -> None:
+    settings = conf(0, ETCD_PEER_TRUSTED_CA_FILE="", ETCD_PEER_CERT_FILE="", ETCD_PEER_KEY_FILE="")
+    with fake_etcd(ANSWER) as (_, url), fake_etcd(LOAD) as (_, silent), fake_etcd("") as (ended, closed):
+        ended.wait()
+        expected = {
+            url: Outcome.ANSWERED,
+            url.replace("127.0.0.1", "localhost"): Outcome.ANSWERED,
+            url.replace("http", "https"): Outcome.REJECTED,
+            silent: Outcome.SILENT,
+            closed: Outcome.REFUSED,
+        }
+        targets = [("b", one) for one in expected]
+        links = peers.parse(output_of(peers.command(settings, 0, targets)), "a", targets)
+    assert {link.url: link.outcome for link in links} == expected
+
+
+def test_repeated_errors_are_quoted_once() -> None:
+    log = "cluster ID mismatch\n" + "".join(f'{{"level":"warn","msg":"failed after {n}ms"}}\n' for n in range(9))
+    assert activity.parse_errors(log) == ("cluster ID mismatch", "failed after 8ms")

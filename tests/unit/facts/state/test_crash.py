@@ -1,0 +1,57 @@
+"""Which fatal errors in etcd's service log are blamed on its data."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.etcd.storage.data_dir import Crash
+from requorum.facts.state.crash import parse
+
+AT = 1_700_000_000
+JOURNAL, POD = "2023-11-14T22:13:20+0000 etcd-2 etcd[71]: ", "2023-11-14T22:13:20.123456789Z "
+TORN = "panic: invalid page type: 0: 0"
+BEHIND = "panic: tocommit(90) is out of range [lastIndex(12)]. Was the raft log corrupted, truncated, or lost?"
+OPEN = '{"level":"panic","msg":"failed to recover v3 backend from snapshot","error":"%s"}'
+RANGE = "panic: runtime error: index out of range [0] with length 0"
+
+
+def log(*lines: str, prefix: str = JOURNAL, changed: int = AT) -> str:
+    return "\n".join([str(changed), *(prefix + line for line in lines)])
+
+
+@pytest.mark.parametrize("prefix", [JOURNAL, POD])
+def test_damage_is_told_from_data_that_peers_contradict(prefix: str) -> None:
+    assert parse(log("ready to serve client requests", TORN, prefix=prefix)) == Crash(TORN)
+    assert parse(log(BEHIND, prefix=prefix)) == Crash(BEHIND, is_damaged=False)
+
+
+def test_an_old_etcd_logs_a_fatal_error_without_its_level() -> None:
+    assert parse(log("open wal error: wal: file not found"))
+    assert parse(log("walpb: crc mismatch"))
+    assert parse(log("open wal error: wal: permission denied")) is None
+
+
+def test_the_record_before_the_panic_gives_the_cause() -> None:
+    panic = "panic: failed to recover v3 backend from snapshot"
+    assert parse(log(OPEN % "failed to find database snapshot file", panic))
+    assert parse(log(OPEN % "open db: permission denied", panic)) is None
+
+
+def test_a_runtime_error_counts_only_in_the_database_library() -> None:
+    bolt, other = "go.etcd.io/bbolt.(*Cursor).first(0xc0)", "go.etcd.io/etcd/embed.StartEtcd(0xc0)"
+    assert parse(log(RANGE, "goroutine 1 [running]:", "runtime.sigpanic()", bolt, other)) == Crash(RANGE)
+    assert parse(log(RANGE, "goroutine 1 [running]:", other, bolt)) is None
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "",
+        log(TORN, changed=AT + 5),
+        log(TORN, "raft INFO: 8e9e is starting a new election at term 2"),
+        log(TORN) + "\n2023-11-14T23:00:00+0000 etcd-2 etcd[80]: flag provided but not defined: -x",
+    ],
+    ids=["no log", "files put back", "started since", "another failure since"],
+)
+def test_an_outdated_crash_does_not_count(output: str) -> None:
+    assert parse(output) is None
