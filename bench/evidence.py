@@ -9,11 +9,11 @@ from datetime import datetime
 from pathlib import Path
 
 from lab.errors import LabError
-from requorum.audit.allure_page import SWITCH
-from requorum.audit.journal import SEAL, Journal
-from requorum.audit.seal import JOURNAL
-from requorum.audit.sign import KEY_VARIABLE, choose_signer
-from requorum.audit.verify import Status, verify
+from requorum.audit.integrity.seal import JOURNAL
+from requorum.audit.integrity.sign import KEY_VARIABLE, choose_signer
+from requorum.audit.integrity.verify import Status, verify
+from requorum.audit.journal.file import SEAL, Journal
+from requorum.audit.report.allure_page import SWITCH
 
 SHARE = 0.03
 """The limit, as a share of the recovery's time."""

@@ -15,8 +15,8 @@ from bench.filled import Filled
 from bench.recovery_rounds import Bench
 from bench.timed import PROJECT
 from lab import Lab, LabError, Spec
-from requorum.audit.journal import Journal
-from requorum.audit.records import CommandRan
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import CommandRan
 from requorum.remote.testinfra import READ_TAG
 
 LIMIT = 1.05

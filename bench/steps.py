@@ -12,8 +12,8 @@ from pathlib import Path
 from bench.memory import Samples
 from bench.timed import Timed
 from lab.errors import LabError
-from requorum.audit.journal import Entry, Journal
-from requorum.audit.records import CommandRan, StepBegan, StepEnded
+from requorum.audit.journal.file import Entry, Journal
+from requorum.audit.journal.records import CommandRan, StepBegan, StepEnded
 
 START, SURVEY, BETWEEN, END = "(start of Python)", "(survey, plan)", "(between steps)", "(reports, exit)"
 

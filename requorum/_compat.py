@@ -151,7 +151,10 @@ MODULES: dict[str, dict[str, str]] = {
         "forget": "requorum.operations.image_tools.remove_tools",
         "keep": "requorum.operations.image_tools.extract_tools",
     },
-    "records": {"BY_HAND": "requorum.audit.legacy.BY_HAND", "WRITABLE": "requorum.audit.legacy.WRITABLE"},
+    "records": {
+        "BY_HAND": "requorum.audit.journal.legacy.BY_HAND",
+        "WRITABLE": "requorum.audit.journal.legacy.WRITABLE",
+    },
     "returning": {
         "START_THEM": "requorum.engine.joins.stale_members.do_not_force_advice",
         "STOP_THEM": "requorum.engine.joins.stale_members.stop_manually_advice",
@@ -530,8 +533,8 @@ def _action(text: str, *, way_back: Callable[..., str] | None = None, **kwargs: 
 
 def _note(text: str) -> None:
     """Add a note. The first release expressed its topic by its first words."""
-    topic = resolve_name("requorum.audit.legacy.note_topic")(text)
-    resolve_name("requorum.api.note")(text.removeprefix(resolve_name("requorum.audit.legacy.BY_HAND")), topic)
+    topic = resolve_name("requorum.audit.journal.legacy.note_topic")(text)
+    resolve_name("requorum.api.note")(text.removeprefix(resolve_name("requorum.audit.journal.legacy.BY_HAND")), topic)
 
 
 def _take_force_away(*args: Any, alone: object = None, **kwargs: Any) -> Any:

@@ -6,7 +6,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from requorum.audit.report_command import report
+from requorum.audit.report.command import report
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -7,8 +7,16 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from requorum.audit.journal.records import (
+    ChangeEnded,
+    ChangeIntended,
+    HostSurveyed,
+    Planned,
+    PlanRecorded,
+    Record,
+    StepEnded,
+)
 from requorum.audit.plan_file import heading, stable_text
-from requorum.audit.records import ChangeEnded, ChangeIntended, HostSurveyed, Planned, PlanRecorded, Record, StepEnded
 
 AS_PLANNED, ALREADY_APPLIED, EARLIER = "done as planned", "already applied", "done earlier"
 NOT_PENDING = "no longer pending"

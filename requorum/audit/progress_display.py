@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TextIO
 
 from requorum import progress
-from requorum.audit.journal import utc_now
+from requorum.audit.journal.file import utc_now
 from requorum.audit.text import first_line, size
 from requorum.progress import BYTES, Update
 

@@ -9,10 +9,10 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from requorum.audit.journal import Journal, VerificationError
-from requorum.audit.records import Run
-from requorum.audit.render import StillRunningError, exclusively
-from requorum.audit.seal import JOURNAL
+from requorum.audit.integrity.seal import JOURNAL
+from requorum.audit.journal.file import Journal, VerificationError
+from requorum.audit.journal.records import Run
+from requorum.audit.report.render import StillRunningError, exclusively
 
 
 def remove_old_checks(own: Path, keep: int) -> list[str]:

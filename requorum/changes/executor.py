@@ -12,8 +12,8 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from requorum.audit.journal import Journal, JournalError
-from requorum.audit.records import ChangeEnded, ChangeIntended, ChangeResult
+from requorum.audit.journal.file import Journal, JournalError
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
 from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.facts.client_host import ClientHostFacts

@@ -77,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document) -> int:
-    from requorum.audit.journal import JournalError
+    from requorum.audit.journal.file import JournalError
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.engine.backups.decryption import IdentityError
     from requorum.engine.backups.encryption import parse_recipients

@@ -29,6 +29,6 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Render what is missing."""
-    from requorum.audit.report_command import report
+    from requorum.audit.report.command import report
 
     return report(args.directory, allure=args.allure)

@@ -66,8 +66,8 @@ def run_and_deliver(args: argparse.Namespace, run: Callable[[list[object]], int]
 
 
 def _describe(entry: Entry) -> Document:
-    from requorum.audit.render import RenderError
-    from requorum.audit.result import describe_run
+    from requorum.audit.report.render import RenderError
+    from requorum.audit.report.result import describe_run
 
     fields = common_fields(entry.exit_code, entry.output)
     fields.update(inventory=entry.path, cluster=entry.inventory.cluster if entry.inventory else "")

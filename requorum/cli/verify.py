@@ -54,9 +54,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print what was found, and return the status as the exit code."""
+    from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
+    from requorum.audit.integrity.verify_text import describe_verification, rows_of, show
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.audit.verify import NotARunError, Status, is_backup, verify
-    from requorum.audit.verify_text import describe_verification, rows_of, show
 
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_backup(args)
@@ -78,9 +78,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _verify_backup(args: argparse.Namespace) -> int:
+    from requorum.audit.integrity.verify import Finding
+    from requorum.audit.integrity.verify_text import describe_rows, show
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.audit.verify import Finding
-    from requorum.audit.verify_text import describe_rows, show
     from requorum.engine.backups.verification import verify_backup
 
     if args.digest or args.allowed_signers:

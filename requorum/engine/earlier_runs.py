@@ -12,13 +12,13 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.audit.builder import build_report
-from requorum.audit.journal import Entry, Journal, VerificationError
-from requorum.audit.model import Report
-from requorum.audit.overview import key_facts
-from requorum.audit.records import Run, RunOutline, VerdictGiven
-from requorum.audit.recovery import recovery_of
-from requorum.audit.timeline import timeline_of
+from requorum.audit.journal.file import Entry, Journal, VerificationError
+from requorum.audit.journal.records import Run, RunOutline, VerdictGiven
+from requorum.audit.report.builder import build_report
+from requorum.audit.report.model import Report
+from requorum.audit.report.overview import key_facts
+from requorum.audit.report.recovery import recovery_of
+from requorum.audit.report.timeline import timeline_of
 
 SECONDS = 1.0
 """How long all earlier journals together may take to read."""

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from requorum import __version__
-from requorum.audit.journal import Journal, utc_now
-from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, Mode
-from requorum.audit.records import Run as RunRecord
+from requorum.audit.journal.file import Journal, utc_now
+from requorum.audit.journal.records import INVENTORY_COPY, ChangeEnded, CommandRan, Mode
+from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.decisions import QUOTA_OPTION, Decisions
 from requorum.diagnosis import patroni

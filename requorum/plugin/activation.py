@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from pluggy import PluggyTeardownRaisedWarning
 
-from requorum.audit.records import Mode
+from requorum.audit.journal.records import Mode
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals

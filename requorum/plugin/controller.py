@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NoReturn
 import pytest
 
 from requorum import invocation
-from requorum.audit.journal import JOURNAL_REMEDY, JournalError
-from requorum.audit.records import Mode, StepOutcome
+from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
+from requorum.audit.journal.records import Mode, StepOutcome
 from requorum.audit.text import visible
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.fetch import BackgroundFetch

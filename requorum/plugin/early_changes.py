@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from requorum.audit.records import Planned, PlannedStep, StepBegan, StepEnded
+from requorum.audit.journal.records import Planned, PlannedStep, StepBegan, StepEnded
 from requorum.changes.base import Change
 from requorum.engine.run import Run
 from requorum.plugin.outcome import RERUN

@@ -19,10 +19,10 @@ from pathlib import Path
 import pytest
 
 from requorum import invocation
-from requorum.audit.journal import SEAL, JournalError
-from requorum.audit.records import Ended
-from requorum.audit.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, write_seal
-from requorum.audit.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
+from requorum.audit.integrity.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, write_seal
+from requorum.audit.integrity.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
+from requorum.audit.journal.file import SEAL, JournalError
+from requorum.audit.journal.records import Ended
 from requorum.engine.earlier_runs import MAX_BYTES
 from requorum.engine.run import Run
 from requorum.inventory.ssh_client import home
@@ -30,7 +30,7 @@ from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write, is_brief
 
-RENDERERS = ("requorum.audit.render", "requorum.audit.allure_page")
+RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page")
 """The modules that are imported late."""
 
 
@@ -72,8 +72,8 @@ class Evidence:
                 self._render_missing(directory)
 
     def _render_missing(self, directory: Path) -> None:
-        from requorum.audit.render import RenderError, StillRunningError, render_missing
-        from requorum.audit.verify import NotARunError
+        from requorum.audit.integrity.verify import NotARunError
+        from requorum.audit.report.render import RenderError, StillRunningError, render_missing
 
         try:
             if (directory / "journal.jsonl").stat().st_size > MAX_BYTES:
@@ -139,8 +139,8 @@ class Evidence:
 
     def _write_reports(self) -> str:
         """Write the reports, and return the path of the page or why there is none."""
-        from requorum.audit.allure_page import AllureError, write_page_if_installed
-        from requorum.audit.render import RenderError, write_all
+        from requorum.audit.report.allure_page import AllureError, write_page_if_installed
+        from requorum.audit.report.render import RenderError, write_all
 
         try:
             page = write_all(self._run.folder)
@@ -153,7 +153,7 @@ class Evidence:
         return str(page)
 
     def _deliver_results(self) -> None:
-        from requorum.audit.allure_page import AllureError, deliver_results
+        from requorum.audit.report.allure_page import AllureError, deliver_results
 
         if to := self._alluredir:
             try:

@@ -16,7 +16,7 @@ from typing import Literal
 import pytest
 
 from requorum import bundle, invocation
-from requorum.audit.records import Mode
+from requorum.audit.journal.records import Mode
 from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
 from requorum.etcd.snapshot import LATEST
 from requorum.inventory import Inventory, InventoryError, find_duplicates, load

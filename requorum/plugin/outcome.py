@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import (
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     Ended,

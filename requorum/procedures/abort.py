@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
-from requorum.audit.terms import Terms
+from requorum.audit.report.terms import Terms
 from requorum.diagnosis.assessment.hosts import without_bootstrapped
 from requorum.diagnosis.rollback import RollbackPlan, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict

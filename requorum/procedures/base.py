@@ -8,8 +8,8 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Mapping
 
-from requorum.audit.records import Record
-from requorum.audit.terms import Terms
+from requorum.audit.journal.records import Record
+from requorum.audit.report.terms import Terms
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from requorum.audit.records import HostSurveyed, VerdictGiven
+from requorum.audit.journal.records import HostSurveyed, VerdictGiven
 from requorum.decisions import Decisions
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from requorum import operations
-from requorum.audit.terms import RECOVERY
+from requorum.audit.report.terms import RECOVERY
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.bump import add_forced_bump
 from requorum.engine.run import Run

@@ -12,8 +12,8 @@ from dataclasses import replace
 from typing import ClassVar
 
 from requorum import bundle, invocation
-from requorum.audit.records import ABORT_TOO_LATE, RepairFound
-from requorum.audit.terms import REPAIR
+from requorum.audit.journal.records import ABORT_TOO_LATE, RepairFound
+from requorum.audit.report.terms import REPAIR
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
 from requorum.facts.marker import RepairWork

@@ -9,8 +9,8 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, cast
 
 from requorum.audit.backup_dir import MANIFEST
-from requorum.audit.records import SnapshotGiven
-from requorum.audit.terms import RECOVERY, RESTORE
+from requorum.audit.journal.records import SnapshotGiven
+from requorum.audit.report.terms import RECOVERY, RESTORE
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
 from requorum.diagnosis.restore.found_snapshots import describe_found, with_advice, without_call_for_snapshot

@@ -38,7 +38,7 @@ _SERVER.set_forkserver_preload(
         "requorum.plugin.hooks",
         "requorum.plugin.activation",
         "requorum.plugin.fixtures",
-        "requorum.audit.render",
+        "requorum.audit.report.render",
         "allure_pytest.plugin",
     ]
 )

@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from requorum.audit.journal import Journal
+from requorum.audit.journal.file import Journal
 from tests.plugin import command_line
 from tests.plugin.command_line import Result, Started
 

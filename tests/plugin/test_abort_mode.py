@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import ChangeIntended, Confirmed, Ended
+from requorum.audit.journal.records import ChangeIntended, Confirmed, Ended
 from tests.plugin import command_line
 from tests.plugin.small_project import Project
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import ChangeEnded, Confirmed, PlanRecorded, StepBegan
+from requorum.audit.journal.records import ChangeEnded, Confirmed, PlanRecorded, StepBegan
 from tests.plugin.small_project import ORDER, Project
 from tests.plugin.test_site import Sites
 

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from requorum.audit.records import ChangeEnded, Ended, PhaseEnded, StepBegan, StepEnded
+from requorum.audit.journal.records import ChangeEnded, Ended, PhaseEnded, StepBegan, StepEnded
 from tests.plugin.small_project import ORDER, Project
 
 SETUP_HOOK = """

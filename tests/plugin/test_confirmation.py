@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from requorum.audit.records import ChangeIntended, Confirmed, Ended
+from requorum.audit.journal.records import ChangeIntended, Confirmed, Ended
 from tests.plugin.small_project import ORDER, Project
 
 

@@ -11,8 +11,8 @@ from threading import Barrier
 import pytest
 
 from requorum.api import postcondition, precondition
-from requorum.audit.journal import Journal, JournalError
-from requorum.audit.records import PhaseEnded
+from requorum.audit.journal.file import Journal, JournalError
+from requorum.audit.journal.records import PhaseEnded
 from requorum.engine.run import Run
 from requorum.facts.machine import disk
 from requorum.inventory import load

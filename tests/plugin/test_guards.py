@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import Noted
+from requorum.audit.journal.records import Noted
 from tests.plugin.command_line import ROOT, RUNBOOK, run
 from tests.plugin.small_project import ORDER, STEPS, Project
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import ChangeEnded
+from requorum.audit.journal.records import ChangeEnded
 from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import Project
 

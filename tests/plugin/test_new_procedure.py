@@ -9,7 +9,7 @@ import json
 
 import pytest
 
-from requorum.audit.records import Confirmed
+from requorum.audit.journal.records import Confirmed
 from tests.plugin.small_project import Project
 from tests.unit.builders import name
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.audit.records import StepEnded
+from requorum.audit.journal.records import StepEnded
 from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import Project
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import Ended
-from requorum.audit.verify import Status, Verification, verify
+from requorum.audit.integrity.verify import Status, Verification, verify
+from requorum.audit.journal.records import Ended
 from tests.plugin.command_line import Result
 from tests.plugin.small_project import Project
 from tests.unit.audit.sealed_runs import allow, make_key

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from requorum.audit.journal import SEAL
+from requorum.audit.journal.file import SEAL
 from tests.plugin.command_line import CHECKS, ROOT, RUNBOOK, Result, run, start
 
 USAGE, FAILED, INTERRUPTED = 4, 1, 2

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from requorum.audit.records import ChangeEnded, ChangeIntended, Confirmed, Planned, StepEnded
-from requorum.audit.render import write_all
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Confirmed, Planned, StepEnded
+from requorum.audit.report.render import write_all
 from tests.plugin.command_line import Result
 from tests.plugin.site_examples import webhook, write_examples
 from tests.plugin.small_project import ORDER, Project

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from requorum.audit.records import PhaseEnded, StepEnded
+from requorum.audit.journal.records import PhaseEnded, StepEnded
 from tests.plugin.small_project import Project
 
 STEPS = """

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from requorum.api import action, note, postcondition, precondition
-from requorum.audit.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
 from requorum.changes import Change
 from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -157,7 +157,7 @@ def test_an_applied_change_that_cannot_be_journaled_is_unknown(
 
     def full(record: object) -> None:
         if isinstance(record, ChangeEnded):
-            from requorum.audit.journal import JournalError
+            from requorum.audit.journal.file import JournalError
 
             raise JournalError("no space left")
         add(record)  # type: ignore[arg-type]

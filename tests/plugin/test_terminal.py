@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import Ended, PhaseEnded, Planned, StepBegan, StepEnded
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import Ended, PhaseEnded, Planned, StepBegan, StepEnded
 from tests.plugin.command_line import Result
 from tests.plugin.small_project import STEPS, Project
 
@@ -350,8 +350,8 @@ def test_the_record_from_the_worker_of_a_step_takes_precedence(project: Project)
 
 
 AFTER_THE_RECORD = """
-from requorum.audit.journal import Journal
-from requorum.audit.records import StepEnded
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import StepEnded
 
 def add(journal, record, original=Journal.add):
     original(journal, record)

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import Lab, wait
-from requorum.audit.journal import Entry, Journal, Tail
-from requorum.audit.records import ChangeEnded, ChangeIntended, Planned, StepBegan, StepEnded
+from requorum.audit.journal.file import Entry, Journal, Tail
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Planned, StepBegan, StepEnded
 from tests.rehearsal.runbook_runs import HANGS, PROJECT, Done, command, environment, folders
 
 SIGNALS: dict[str, tuple[signal.Signals, bool]] = {

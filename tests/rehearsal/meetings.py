@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from lab import Lab, network, shell, wait
-from requorum.audit.journal import Entry
-from requorum.audit.records import ChangeIntended
+from requorum.audit.journal.file import Entry
+from requorum.audit.journal.records import ChangeIntended
 from tests.rehearsal.runbook_runs import Done, for_saboteur, run
 
 

@@ -22,8 +22,8 @@ from pathlib import Path
 from lab import Lab, binaries
 from lab.spec import WITH_ENGINE, Spec
 from lab.state import write_atomically
-from requorum.audit.journal import Journal
-from requorum.audit.records import ChangeEnded, ChangeIntended, StepBegan, StepEnded
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, StepBegan, StepEnded
 from tests.rehearsal.matrix_results import commit
 from tests.rehearsal.runbook_runs import PROJECT, Done
 

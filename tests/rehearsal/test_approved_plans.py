@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, masters, wait
-from requorum.audit.journal import Journal
+from requorum.audit.journal.file import Journal
 from requorum.audit.plan_comparison import EARLIER, NOT_PENDING, Comparison, compare
 from tests import installs
 from tests.rehearsal.runbook_runs import (

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, checksums
-from requorum.audit.journal import Entry
-from requorum.audit.records import StepEnded
+from requorum.audit.journal.file import Entry
+from requorum.audit.journal.records import StepEnded
 from tests.rehearsal.hazards import restarts
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import Done, assert_outcome, broken, chance, folders, run

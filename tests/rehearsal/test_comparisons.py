@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from requorum.audit.records import CommandRan
+from requorum.audit.journal.records import CommandRan
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.killed_runs import entries
 from tests.rehearsal.restores import put

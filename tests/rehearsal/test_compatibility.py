@@ -15,7 +15,7 @@ import yaml
 
 from lab import Lab
 from lab.writer import Write
-from requorum.audit.verify import Status, verify
+from requorum.audit.integrity.verify import Status, verify
 from tests.encrypted_backups import new_key
 from tests.plugin.test_automation import document_of, samples
 from tests.rehearsal.hazards import healthy_with_writes

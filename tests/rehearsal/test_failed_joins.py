@@ -9,7 +9,7 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
-from requorum.audit.records import BackupVerified
+from requorum.audit.journal.records import BackupVerified
 from requorum.facts.machine.service import FENCE
 from tests.rehearsal.failed_starts import (
     CAUSES,

@@ -15,8 +15,8 @@ import pytest
 from lab import Lab, checksums, wait, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
-from requorum.audit.journal import Journal
-from requorum.audit.records import StepBegan, StepEnded
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import StepBegan, StepEnded
 from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,

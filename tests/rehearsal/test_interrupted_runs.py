@@ -11,7 +11,7 @@ import pytest
 from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
-from requorum.audit.records import CommandRan
+from requorum.audit.journal.records import CommandRan
 from requorum.facts.machine.service import FENCE
 from tests.rehearsal.hazards import (
     LATER,

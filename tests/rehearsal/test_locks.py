@@ -16,8 +16,8 @@ import pytest
 
 from lab import Lab, checksums, wait
 from lab.parallel import in_parallel
-from requorum.audit.journal import Journal
-from requorum.audit.records import StepBegan
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import StepBegan
 from requorum.plugin.output.confirm import FRESH_SECONDS
 from requorum.plugin.output.layout import flatten
 from tests.rehearsal.hazards import LOST, edited, healthy_with_writes, start, stop

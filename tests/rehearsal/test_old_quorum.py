@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, writer
-from requorum.audit.journal import Entry
+from requorum.audit.journal.file import Entry
 from tests.rehearsal.hazards import firewall, partition
 from tests.rehearsal.killed_runs import Point, changes, stopped
 from tests.rehearsal.meetings import remove_firewall, run_with_pause

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab
-from requorum.audit.render import read_report
+from requorum.audit.report.render import read_report
 from tests.plugin.site_examples import webhook, write_examples
 from tests.rehearsal.runbook_runs import PROJECT, assert_cluster_complete, assert_outcome, broken, run
 from tests.unit.audit.sealed_runs import allow, make_key

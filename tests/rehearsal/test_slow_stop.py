@@ -9,7 +9,7 @@ import pytest
 
 from lab import Lab, wait
 from lab.writer import Write
-from requorum.audit.records import ChangeEnded, ChangeIntended
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended
 from tests.rehearsal.killed_runs import entries
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, declared_lost, run, written
 

@@ -18,8 +18,9 @@ from typing import Any
 
 import lab.cli
 from requorum import api, cli
-from requorum.audit import summary, verify
-from requorum.audit.builder import build_report
+from requorum.audit.integrity import verify
+from requorum.audit.report import summary
+from requorum.audit.report.builder import build_report
 from requorum.inventory import hints
 from requorum.plugin import fixtures, hooks, outcome
 from tests.releases import PROJECT

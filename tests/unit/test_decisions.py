@@ -13,7 +13,7 @@ import pytest
 
 from requorum import invocation
 from requorum.api import Verdict, check_verdict
-from requorum.audit.records import Mode, VerdictGiven
+from requorum.audit.journal.records import Mode, VerdictGiven
 from requorum.decisions import UNDECIDED, Decisions, parse_size
 from requorum.diagnosis.health import inventory_cleanup_notes
 from requorum.diagnosis.remembered import recall_decisions, record_decisions

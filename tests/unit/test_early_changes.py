@@ -8,8 +8,8 @@ from posixpath import basename
 
 import pytest
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import VerdictGiven
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import VerdictGiven
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.assessment.means import Shortfall
 from requorum.diagnosis.hazards.deleted_data import processes_to_save

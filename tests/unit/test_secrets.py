@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import HostSurveyed
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import HostSurveyed
 from requorum.audit.text import visible
 from requorum.changes.base import ChangeFailedError
 from requorum.changes.executor import RunCommand

@@ -30,7 +30,9 @@ def test_the_block_patches_and_hides_no_module(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_run_leaves_nothing_in_the_cache_directory(tmp_path: Path) -> None:
-    script = "import conftest; from requorum.audit import builder, html; html.render_page(builder.build_report([]))"
+    script = (
+        "import conftest; from requorum.audit.report import builder, html; html.render_page(builder.build_report([]))"
+    )
     variables = os.environ | {"XDG_CACHE_HOME": str(tmp_path)}
     subprocess.run([sys.executable, "-c", script], cwd=Path(__file__).parents[2], env=variables, check=True)
     assert list(tmp_path.iterdir()) == []

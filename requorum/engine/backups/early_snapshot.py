@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from contextvars import copy_context
 
-from requorum.audit.journal import JournalError
+from requorum.audit.journal.file import JournalError
+from requorum.audit.journal.records import Noted, Planned
 from requorum.audit.plan_comparison import FRESH_SNAPSHOT
-from requorum.audit.records import Noted, Planned
 from requorum.changes.backup import SaveSnapshot, SaveSnapshotAlongside
 from requorum.changes.executor import OrphanedError
 from requorum.diagnosis.preflight.capacity import database_bytes

@@ -20,8 +20,8 @@ from shlex import quote
 from typing import cast
 
 from requorum.audit.backup_dir import SavedFile
-from requorum.audit.journal import Journal, JournalError, Tail
-from requorum.audit.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
+from requorum.audit.journal.file import Journal, JournalError, Tail
+from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
 from requorum.audit.text import size
 from requorum.changes.archive import find_fault
 from requorum.changes.backup import SUMS

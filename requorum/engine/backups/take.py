@@ -17,7 +17,7 @@ from shlex import quote
 
 from requorum.audit import backup_dir
 from requorum.audit.backup_dir import Backup, Manifest, SavedFile
-from requorum.audit.journal import Journal
+from requorum.audit.journal.file import Journal
 from requorum.audit.text import size
 from requorum.changes import Change
 from requorum.changes.backup import SUMS, SaveSnapshot

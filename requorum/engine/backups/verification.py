@@ -20,7 +20,7 @@ from requorum.audit.backup_dir import (
     SavedFile,
     sha256_of,
 )
-from requorum.audit.verify import Status
+from requorum.audit.integrity.verify import Status
 from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
 from requorum.engine.backups.store import open_backup
 from requorum.engine.backups.stores.base import StoreError

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 from requorum import progress
-from requorum.audit.journal import JournalError
+from requorum.audit.journal.file import JournalError
 from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
 from requorum.diagnosis.preflight.hosts import LEAVE_OUT
 from requorum.diagnosis.verdict.diagnose import Verdict

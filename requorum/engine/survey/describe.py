@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone
 
-from requorum.audit.records import MemberState
+from requorum.audit.journal.records import MemberState
 from requorum.audit.times import journal_time
 from requorum.diagnosis.restore.records import find_restored_cluster
 from requorum.diagnosis.rollback import member_lines

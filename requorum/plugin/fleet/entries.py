@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal import JournalError
-from requorum.audit.seal import REPORT
+from requorum.audit.integrity.seal import REPORT
+from requorum.audit.journal.file import JournalError
 from requorum.engine.run import Run
 from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
 from requorum.inventory import Inventory, InventoryError, load

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
-from requorum.audit.journal import Entry, Journal
-from requorum.audit.records import (
+from requorum.audit.journal.file import Entry, Journal
+from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     Mode,

@@ -10,7 +10,7 @@ from typing import cast
 import pytest
 
 from requorum import invocation
-from requorum.audit.records import CONFIRMATION, Confirmed
+from requorum.audit.journal.records import CONFIRMATION, Confirmed
 from requorum.engine.run import Run
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.screen import Write, is_brief

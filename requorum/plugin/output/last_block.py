@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from requorum.audit.records import Ended, PlannedStep
-from requorum.audit.terms import RECOVERY, Terms
+from requorum.audit.journal.records import Ended, PlannedStep
+from requorum.audit.report.terms import RECOVERY, Terms
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally

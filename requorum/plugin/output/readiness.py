@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from requorum.audit.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
+from requorum.audit.journal.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
 from requorum.plugin.output.layout import status_and_number, unique, wrap
 from requorum.plugin.scheduling.readiness import NO_PRECONDITIONS
 

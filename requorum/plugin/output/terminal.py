@@ -10,8 +10,8 @@ import time
 from dataclasses import dataclass
 from datetime import datetime
 
-from requorum.audit.journal import Entry, Journal, JournalError, Tail
-from requorum.audit.records import (
+from requorum.audit.journal.file import Entry, Journal, JournalError, Tail
+from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     Mode,

@@ -12,10 +12,10 @@ import pytest
 
 from requorum import __version__, invocation
 from requorum.audit import plan_file
-from requorum.audit.journal import Journal, JournalError
+from requorum.audit.journal.file import Journal, JournalError
+from requorum.audit.journal.records import PlanRecorded
 from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import Plan, PlanFileError
-from requorum.audit.records import PlanRecorded
 from requorum.engine.run import Run
 from requorum.inventory import Inventory
 from requorum.plugin import options

@@ -7,8 +7,8 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 
+from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, Record
 from requorum.audit.plan_file import RECOVERY, REPORTS, Basis, PlannedChange, stable_text
-from requorum.audit.records import ChangeEnded, Planned, PlannedStep, Record
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run

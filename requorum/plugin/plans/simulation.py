@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import Noted, Planned, Record, StepEnded
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import Noted, Planned, Record, StepEnded
 from requorum.plugin import passwords
 from requorum.plugin.output.uncaptured import uncaptured
 

@@ -10,9 +10,9 @@ import pytest
 
 from requorum import __version__, invocation
 from requorum.audit import plan_file
-from requorum.audit.journal import JournalError
+from requorum.audit.journal.file import JournalError
+from requorum.audit.journal.records import PlanRecorded
 from requorum.audit.plan_file import Plan
-from requorum.audit.records import PlanRecorded
 from requorum.engine.run import Run
 from requorum.plugin import options
 from requorum.plugin.output.confirm import plan_summary

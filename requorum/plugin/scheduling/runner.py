@@ -8,8 +8,8 @@ from dataclasses import asdict
 
 import pytest
 
-from requorum.audit.journal import JournalError
-from requorum.audit.records import (
+from requorum.audit.journal.file import JournalError
+from requorum.audit.journal.records import (
     ChangeIntended,
     Mode,
     Noted,

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path, PurePath
 from types import FrameType
 
-from requorum.audit.records import ChangeEnded, ChangeIntended, ChangeResult
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
 from requorum.changes.executor import OrphanedError
 from requorum.engine.host import Host
 from requorum.engine.run import Run

@@ -13,8 +13,8 @@ import allure_commons
 import pytest
 from allure_commons.types import AttachmentType
 
-from requorum.audit.journal import JournalError
-from requorum.audit.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
+from requorum.audit.journal.file import JournalError
+from requorum.audit.journal.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
 from requorum.engine.run import Run
 from requorum.plugin.scheduling.runner import host_of, step_id
 from requorum.plugin.site.errors import SITE_ERRORS

@@ -13,7 +13,7 @@ from types import ModuleType
 
 import pytest
 
-from requorum.audit.records import Mode
+from requorum.audit.journal.records import Mode
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.plugin import options

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from requorum import bundle, invocation
-from requorum.audit.records import Phase
+from requorum.audit.journal.records import Phase
 from requorum.plugin.output.layout import unique, wrap
 from requorum.problems import Problem
 

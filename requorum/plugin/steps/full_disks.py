@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from posixpath import dirname
 
-from requorum.audit.journal import JournalError
+from requorum.audit.journal.file import JournalError
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.machine import disk

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from requorum.audit.journal import JournalError
+from requorum.audit.journal.file import JournalError
 from requorum.engine.run import Run
 from requorum.facts.machine import activity
 from requorum.plugin.steps.failure import Failure

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from requorum.audit.records import WaitBegan
+from requorum.audit.journal.records import WaitBegan
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.joins.join import read_catch_up
 from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch

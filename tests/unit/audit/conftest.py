@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.model import Report
-from requorum.audit.render import read_report
+from requorum.audit.report.model import Report
+from requorum.audit.report.render import read_report
 from tests.unit.audit.journals import JournalWriter, ReportOf, Timed
 
 

@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Protocol
 from unittest import mock
 
-from requorum.audit.journal import Journal
-from requorum.audit.model import Report
-from requorum.audit.records import (
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import (
     BackupVerified,
     ChangeEnded,
     ChangeIntended,
@@ -32,6 +31,7 @@ from requorum.audit.records import (
     VerdictGiven,
     WaitBegan,
 )
+from requorum.audit.report.model import Report
 
 HOSTS = ("etcd-0.example.com", "etcd-1.example.com", "etcd-2.example.com")
 SURVIVOR, *OTHERS = HOSTS
@@ -71,9 +71,9 @@ class JournalWriter:
 
     def write(self, events: Iterable[Timed]) -> None:
         with (
-            mock.patch("requorum.audit.journal.utc_now", self._stamp),
-            mock.patch("requorum.audit.journal.os.getpid", return_value=4711),
-            mock.patch("requorum.audit.journal.os.fsync"),
+            mock.patch("requorum.audit.journal.file.utc_now", self._stamp),
+            mock.patch("requorum.audit.journal.file.os.getpid", return_value=4711),
+            mock.patch("requorum.audit.journal.file.os.fsync"),
         ):
             for after, record in events:
                 self.now += timedelta(seconds=after)

@@ -6,8 +6,7 @@ from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from pathlib import Path
 
-from requorum.audit.model import Report
-from requorum.audit.records import (
+from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     Ended,
@@ -22,7 +21,8 @@ from requorum.audit.records import (
     StepEnded,
     VerdictGiven,
 )
-from requorum.audit.render import read_report
+from requorum.audit.report.model import Report
+from requorum.audit.report.render import read_report
 from requorum.engine.earlier_runs import outline_earlier_runs
 from tests.unit.audit.journals import JournalWriter, Timed
 

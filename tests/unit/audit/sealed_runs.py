@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.audit.records import BackupVerified, Ended
-from requorum.audit.render import write_all
-from requorum.audit.seal import seal_of, write_seal
-from requorum.audit.sign import Signer, choose_signer
+from requorum.audit.integrity.seal import seal_of, write_seal
+from requorum.audit.integrity.sign import Signer, choose_signer
+from requorum.audit.journal.records import BackupVerified, Ended
+from requorum.audit.report.render import write_all
 from tests.unit.audit.journals import JournalWriter, Timed, recovery
 
 BACKUP = "backup/snap.db"

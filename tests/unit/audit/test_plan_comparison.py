@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.audit.plan_comparison import compare
-from requorum.audit.plan_file import stable_text
-from requorum.audit.records import (
+from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     ChangeResult,
@@ -17,6 +15,8 @@ from requorum.audit.records import (
     Record,
     StepEnded,
 )
+from requorum.audit.plan_comparison import compare
+from requorum.audit.plan_file import stable_text
 
 HERE = (("/home/ada/reports/prod", "<reports>"), ("20260314T021500Z", "<recovery>"))
 THERE = (("/srv/my reports/prod", "<reports>"), ("20260314T024501Z-2", "<recovery>"))

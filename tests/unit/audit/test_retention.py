@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import get_args
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import Mode, Run
-from requorum.audit.render import exclusively
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import Mode, Run
+from requorum.audit.report.render import exclusively
 from requorum.audit.retention import remove_old_checks
 
 

@@ -14,8 +14,8 @@ from bench.rounds import Round, in_turns
 from bench.timed import PROJECT
 from bench.writes import full_membership, gaps
 from lab import LabError
-from requorum.audit.journal import Entry
-from requorum.audit.records import CommandRan, StepBegan, StepEnded
+from requorum.audit.journal.file import Entry
+from requorum.audit.journal.records import CommandRan, StepBegan, StepEnded
 
 BARE = RecoveryLeg(10, 1, 20_000_000, 0, (), 4, 5, (), 6, 9, 100_000_000, 50_000_000, ())
 

@@ -9,8 +9,8 @@ from typing import cast
 
 import pytest
 
-from requorum.audit.journal import Journal, JournalError
-from requorum.audit.records import ChangeEnded, ChangeIntended
+from requorum.audit.journal.file import Journal, JournalError
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended
 from requorum.changes import Change
 from requorum.changes.base import Shell
 from requorum.changes.executor import ChangeStoppedError, Executor, Model, OrphanedError

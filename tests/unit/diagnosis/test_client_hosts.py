@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal import Journal
+from requorum.audit.journal.file import Journal
 from requorum.changes import Change
 from requorum.changes.base import ClientChange
 from requorum.changes.executor import Executor, Model

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import ABORT_TOO_LATE, Mode
+from requorum.audit.journal.records import ABORT_TOO_LATE, Mode
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run

@@ -8,8 +8,8 @@ from threading import Barrier
 
 import pytest
 
-from requorum.audit.journal import Journal, JournalError
-from requorum.audit.records import StepBegan
+from requorum.audit.journal.file import Journal, JournalError
+from requorum.audit.journal.records import StepBegan
 from requorum.engine.run import Run
 from requorum.remote.step_local import own_step
 from tests.unit.builders import inventory

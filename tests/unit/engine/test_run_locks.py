@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import ChangeEnded, ChangeResult, VerdictGiven
+from requorum.audit.journal.records import ChangeEnded, ChangeResult, VerdictGiven
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict

@@ -10,7 +10,7 @@ import pytest
 
 
 def test_the_report_renderer_is_not_imported_at_startup() -> None:
-    script = "import sys, requorum.plugin.activation; sys.exit('requorum.audit.render' in sys.modules)"
+    script = "import sys, requorum.plugin.activation; sys.exit('requorum.audit.report.render' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.audit.records import (
+from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     Mode,

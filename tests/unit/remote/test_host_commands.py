@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal import Journal
-from requorum.audit.records import ChangeEnded, ChangeIntended
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended
 from requorum.changes.executor import ChangeStoppedError, Executor, Model
 from requorum.remote import CommandEnded, DeadlineError, LocalRunner, Remote, Result
 from requorum.remote.testinfra import TestinfraHost, commands_go_to

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from requorum.audit.builder import build_report
-from requorum.audit.journal import Journal
-from requorum.audit.records import BackupVerified, ChangeEnded, Noted, StepEnded
-from requorum.audit.seal import describe
+from requorum.audit.integrity.seal import describe
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import BackupVerified, ChangeEnded, Noted, StepEnded
+from requorum.audit.report.builder import build_report
 from requorum.changes.backup import CopyTree
 from requorum.changes.executor import ChangeStoppedError, Executor, Model
 from requorum.diagnosis.verdict.diagnose import Verdict

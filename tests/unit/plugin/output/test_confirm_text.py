@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.records import VerdictGiven
+from requorum.audit.journal.records import VerdictGiven
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run

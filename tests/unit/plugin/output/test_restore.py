@@ -13,9 +13,9 @@ import pytest
 
 from requorum import invocation
 from requorum.audit import plan_file
-from requorum.audit.journal import Journal
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.audit.plan_file import Basis, Plan, stable_text
-from requorum.audit.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot

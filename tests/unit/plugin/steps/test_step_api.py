@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
-from requorum.audit.records import WaitBegan
+from requorum.audit.journal.records import WaitBegan
 from requorum.engine.run import Run
 from requorum.facts.machine.activity import ERRORS_COMMAND
 from requorum.plugin.steps import full_disks, waiting

@@ -1,0 +1,1 @@
+"""Seal, sign and verify the evidence of a run."""

@@ -1,0 +1,141 @@
+"""seal.json: the hash of every file of a run, and the head and length of its journal (docs/reference/formats.md)."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import stat
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from requorum import progress
+from requorum.audit.decoding import decode
+from requorum.audit.integrity.sign import Signer
+from requorum.audit.journal.file import SEAL, START, Journal
+from requorum.audit.journal.records import BackupVerified, Run
+
+JOURNAL, REPORT, SUMMARY, ALLURE = "journal.jsonl", "report.html", "summary.json", "allure-results"
+ALLURE_PAGE, SIGNATURE = "allure.html", f"{SEAL}.sig"
+"""The names of the files in a run directory."""
+DERIVED = (ALLURE, ALLURE_PAGE, REPORT, SUMMARY)
+"""What can be rendered from the journal at any time."""
+DIRECTORY = "directory"
+"""Stands for the hash of a directory."""
+
+_SCHEMA = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Seal:
+    """The contents of seal.json. Each field can be checked against the directory, so no edit of it goes unnoticed."""
+
+    cluster: str
+    run: str
+    journal_head: str
+    journal_records: int
+    signer: str
+    """The fingerprint of the signing key; empty if the seal is unsigned."""
+    files: Mapping[str, str]
+    """For each relative path, what `describe` returns."""
+
+    @property
+    def not_covered(self) -> list[str]:
+        """The derived files that did not exist. Rendering them later does not invalidate the seal."""
+        return [name for name in DERIVED if name not in self.files]
+
+    def as_bytes(self) -> bytes:
+        """Return the one valid serialization."""
+        fields = {name: getattr(self, name) for name in (*self.__dataclass_fields__, "not_covered")}
+        return json.dumps({"schema": _SCHEMA, **fields}, indent=1, sort_keys=True).encode() + b"\n"
+
+
+def parse_seal(data: bytes) -> Seal:
+    """Return the seal that `data` serializes. Raises ValueError."""
+    with suppress(ValueError, RecursionError):
+        seal = decode(Seal, json.loads(data))
+        if seal.as_bytes() == data:  # this also checks the schema
+            return seal
+    raise ValueError("it is not a seal as this version of Requorum writes it")
+
+
+def digest_of(data: bytes) -> str:
+    """Return the digest of a seal: what `sha256sum seal.json` prints."""
+    return hashlib.sha256(data).hexdigest()
+
+
+def walk(directory: Path) -> Iterator[str]:
+    """Yield the relative path of everything in a directory. Links are not followed. Raises OSError."""
+    pending = [""]
+    while pending:
+        parent = pending.pop()
+        with os.scandir(directory / parent) as entries:
+            for entry in entries:
+                yield parent + entry.name
+                if entry.is_dir(follow_symlinks=False):
+                    pending.append(f"{parent}{entry.name}/")
+
+
+def describe(path: Path) -> str:
+    """Return the SHA-256 of a regular file, or else what the path is. Only regular files are opened. Raises OSError."""
+    status = path.lstat()
+    mode = status.st_mode
+    if stat.S_ISLNK(mode):
+        return f"symbolic link to {os.readlink(path)}"
+    if not stat.S_ISREG(mode):
+        return DIRECTORY if stat.S_ISDIR(mode) else "special file"
+    digest = hashlib.sha256()
+    with path.open("rb", buffering=0) as file, progress.task(f"Hash {path.name}", total=status.st_size) as task:
+        while block := file.read(1 << 18):
+            digest.update(block)
+            task.advance(len(block))
+    return digest.hexdigest()
+
+
+def seal_of(directory: Path, signer: str) -> Seal:
+    """Return the seal of a directory as it is now. Raises OSError, or JournalError if the journal is damaged.
+
+    Backups are not read: the journal has their hashes.
+    """
+    cluster, run, head, records, known = "", "", START, 0, {}
+    for entry in Journal(directory / JOURNAL).entries():
+        head, records = entry.hash, entry.number
+        if isinstance(entry.record, Run):
+            cluster, run = entry.record.cluster, entry.record.run
+        elif isinstance(entry.record, BackupVerified):
+            known[entry.record.copy] = entry.record.sha256
+    names = (name for name in walk(directory) if name not in (SEAL, SIGNATURE))
+    return Seal(
+        cluster, run, head, records, signer, {name: known.get(name) or describe(directory / name) for name in names}
+    )
+
+
+def write_seal(directory: Path, seal: Seal, signer: Signer | None) -> str:
+    """Write the signature and then the seal, and return the digest. Raises OSError or SigningError, leaving neither."""
+    data = seal.as_bytes()
+    if signer:
+        write_atomically(directory / SIGNATURE, signer.sign(data))
+    try:
+        write_atomically(directory / SEAL, data)
+    except OSError:
+        (directory / SIGNATURE).unlink(missing_ok=True)
+        raise
+    return digest_of(data)
+
+
+def write_atomically(path: Path, data: bytes) -> None:
+    """Write a file completely or not at all. Raises OSError."""
+    new = path.with_name(f"{path.name}.new")
+    try:
+        new.unlink(missing_ok=True)  # a link there must not be followed
+        with new.open("xb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(new, path)
+    except OSError:
+        with suppress(OSError):
+            new.unlink()
+        raise

@@ -1,0 +1,131 @@
+"""Describe a verification: what was found, and what that does and does not prove."""
+
+from __future__ import annotations
+
+import sys
+import textwrap
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from requorum.audit.integrity.seal import DIRECTORY, JOURNAL, SUMMARY
+from requorum.audit.integrity.verify import Finding, Status, Verification
+from requorum.audit.journal.file import SEAL
+from requorum.audit.text import visible
+
+_HEADLINES = {
+    Status.INTACT: "Every sealed file is as {directory}/seal.json records it.",
+    Status.DAMAGED: "{directory} does not match its records.",
+    Status.UNSEALED: "{directory} has no seal. What could be checked is consistent.",
+    Status.UNUSABLE: "{directory} could not be checked completely.",
+}
+
+
+def show(text: str) -> None:
+    """Print lines, with escapes for what the terminal's encoding lacks."""
+    encoding = sys.stdout.encoding or "utf-8"
+    print(text.encode(encoding, "backslashreplace").decode(encoding), flush=True)
+
+
+def describe_finding(finding: Finding) -> str:
+    """Return a finding as one line."""
+    text = f"{finding.kind:9} {finding.path}" + (f": {finding.detail}." if finding.detail else "")
+    return visible(text).replace("\n", "⟨U+000A⟩")
+
+
+def describe_verification(directory: Path, found: Verification) -> str:
+    """Return the output of `requorum verify`."""
+    return "\n".join([*map(describe_finding, found.findings), describe_rows(rows_of(directory, found))])
+
+
+def rows_of(directory: Path, found: Verification) -> list[tuple[str, str]]:
+    """Return the labels and texts that follow the findings. The last one is the result."""
+    return [*_facts(found), *_meaning(found), (found.status.name, _HEADLINES[found.status].format(directory=directory))]
+
+
+def describe_rows(rows: Iterable[tuple[str, str]]) -> str:
+    """Return each text after its label, wrapped for a terminal."""
+    lines = []
+    for label, text in rows:
+        prose, *commands = text.split("\n  ") if label == "next" else [text]
+        lines += textwrap.wrap(
+            visible(prose), 80, initial_indent=f"{label:9} ", subsequent_indent=" " * 10, break_long_words=False,
+            break_on_hyphens=False,
+        )  # fmt: skip
+        lines += [" " * 12 + visible(command) for command in commands]
+    return "\n".join(lines)
+
+
+def _facts(found: Verification) -> Iterator[tuple[str, str]]:
+    journal, seal = found.journal, found.seal
+    yield from (("error", text) for text in found.unchecked)
+    if run := journal.run:
+        outcome = f"{journal.ended.result}, exit {journal.ended.exit}" if journal.ended else "no recorded end"
+        yield "run", f"{run.run} of {run.cluster} by {run.operator}: {outcome}"
+    yield "journal", f"{journal.records} records form an unbroken chain, ending in {journal.hashes[-1]}"
+    if seal:
+        files = [name for name, kind in seal.files.items() if kind != DIRECTORY]
+        backups = sum(name.startswith("backup/") for name in files)
+        yield "files", f"{len(files)} are sealed, {backups} of them in backup/"
+        yield "digest", found.digest
+        if found.signer:
+            yield "signer", f"{found.principal or 'not identified'}, key {found.signer}"
+        elif not seal.signer:
+            yield "signer", f"None: the seal is unsigned. {journal.ended.unsigned if journal.ended else ''}"
+    elif not found.digest:
+        yield "files", f"{len(journal.files)} backups and attachments were compared with their hashes in the journal"
+        if found.summary_records is not None:
+            yield "head", f"{SUMMARY} records the same hash for record {found.summary_records}"
+        elif not found.findings:
+            yield "head", f"There is no {SUMMARY} to compare the end of {JOURNAL} with."
+        yield "seal", f"There is no {SEAL}. {_why_unsealed(found)}"
+    for name in found.not_covered:
+        yield "note", f"{name} is not covered by the seal and was not checked: it did not exist when the run ended."
+
+
+def _why_unsealed(found: Verification) -> str:
+    ended = found.journal.ended
+    if ended is None:
+        return "The run was killed or is still running, or the seal and the journal's end were removed."
+    if ended.signer or ended.unsigned:
+        return "This run should have one: it was removed, or the run was killed or out of disk space at its very end."
+    return "The journal is that of a version that wrote no seals."
+
+
+def _meaning(found: Verification) -> Iterator[tuple[str, str]]:
+    if found.status is Status.UNSEALED:
+        yield "proves", "Only that these files agree with each other."
+        yield "but not", (
+            "That the directory is complete or unchanged. Edited reports, added files, and a journal that was cut or "
+            "rewritten together with its reports all go unnoticed."
+        )  # fmt: skip
+    if found.status is not Status.INTACT:
+        return
+    if found.is_anchored:
+        yield "proves", "No sealed file has changed since the given digest was recorded."
+    if found.principal:
+        yield "proves", f"The key of {found.principal} signed exactly these files."
+        if found.has_key_expired:
+            yield "note", (
+                f"That key is no longer valid. It was valid at {found.journal.last_at[:19]}Z, when the run ended "
+                "according to its own journal."
+            )  # fmt: skip
+        if not found.is_anchored:
+            yield (
+                "but not",
+                "When it was signed. The holder of that key can seal other files later. --digest rules that out.",
+            )
+    elif found.is_anchored:
+        how = "Give --allowed-signers to check whose key it is." if found.signer else "The seal is unsigned."
+        yield "but not", f"Who wrote the files. {how}"
+    elif found.signer:
+        yield "proves", "The key above signed exactly these files."
+        yield "but not", (
+            "Whose key that is. Anyone who can write here can rewrite the files and sign them with a key of their own. "
+            "To rule that out, give --allowed-signers or --digest."
+        )  # fmt: skip
+    else:
+        yield "proves", "No file was damaged, or edited without rewriting the seal."
+        yield "but not", (
+            "Who wrote the files, or that they are the originals. Anyone who can write here can replace them together "
+            "with an unsigned seal. To rule that out, give --digest with the digest that the run printed."
+        )  # fmt: skip

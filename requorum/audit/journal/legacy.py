@@ -1,0 +1,76 @@
+"""Read journals of the first release, whose records lack some typed fields.
+
+That release signalled a few facts by the wording of a message. This is the only module that matches message text. The
+texts below are a stored format: do not reword them.
+
+A record is upgraded in memory only. The hash chain covers the bytes in the file, so it still verifies.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Container
+from typing import Any
+
+from requorum.audit.journal.records import (
+    ABORT_TOO_LATE,
+    ChangeEnded,
+    Noted,
+    NoteTopic,
+    PhaseEnded,
+    Record,
+    VerdictGiven,
+)
+from requorum.audit.text import diff_path
+
+WRITABLE = "writes are possible again"
+TAKEN_BACK = "the way back was taken: "
+NOT_TAKEN_BACK = "THE WAY BACK DID NOT COME TO ITS END: "
+BY_HAND = "by hand: "
+FINISH = "finish the recovery: the same command without --abort"
+NEVER_WRITTEN = (
+    "nothing was ever written to it by the v3 API: it is new, holds v2 data only, or every member was emptied and founded "
+    "it again"
+)
+
+_TOPICS: dict[str, NoteTopic] = {
+    WRITABLE: "writable",
+    TAKEN_BACK: "rolled-back",
+    NOT_TAKEN_BACK: "rollback-failed",
+    BY_HAND: "manual-task",
+}
+
+
+def derive_fields(record: Record, stored: Container[str]) -> dict[str, Any]:
+    """Return values for the typed fields that are not among the `stored` ones, derived from the record's text."""
+    match record:
+        case Noted() if "topic" not in stored:
+            return {"topic": note_topic(record.text)}
+        case VerdictGiven() if "never_written" not in stored:
+            return {"never_written": NEVER_WRITTEN in record.proof}
+        case PhaseEnded() if "codes" not in stored:
+            return {"codes": (ABORT_TOO_LATE,) if FINISH in record.advice.splitlines() else ()}
+        case ChangeEnded() if "writes" not in stored:
+            return {"writes": _written_path(record.shown), "removes": _only_argument("rm", record.shown)}
+    return {}
+
+
+def note_topic(text: str) -> NoteTopic:
+    """Return the topic that the first release expressed by the start of a note, or "" if there is none."""
+    return next((topic for prefix, topic in _TOPICS.items() if text.startswith(prefix)), "")
+
+
+def _written_path(shown: str) -> str:
+    """Return the path of a file write, which was shown as a diff or, if the diff was empty, as ``write PATH``."""
+    return diff_path(shown) if shown.startswith("--- ") else _only_argument("write", shown)
+
+
+def _only_argument(command: str, shown: str) -> str:
+    """Return PATH if `shown` is exactly ``COMMAND PATH``, otherwise ""."""
+    if not shown.startswith(f"{command} "):
+        return ""
+    try:
+        _, path = shlex.split(shown)
+    except ValueError:  # an open quote, or more than one argument
+        return ""
+    return path

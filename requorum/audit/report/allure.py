@@ -1,0 +1,297 @@
+"""Write allure-results/ from the report model, with one result per step and host.
+
+Allure's pytest plugin would report an interrupted step as passed and omit the steps that were not reached, so the
+results are derived from the journal instead. File names and IDs depend only on the run and the step, so rebuilding
+produces the same files.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import uuid
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import attr
+from allure_commons.model2 import (
+    Attachment,
+    Label,
+    Parameter,
+    Status,
+    StatusDetails,
+    TestResult,
+    TestStepResult,
+)
+
+from requorum.audit.journal.records import ATTACHMENTS, Attached, Run
+from requorum.audit.report.conclusion import Conclusion, conclude, rerun_command
+from requorum.audit.report.model import (
+    AttachmentReport,
+    ChangeReport,
+    CommandReport,
+    Event,
+    NoteReport,
+    Outcome,
+    PhaseReport,
+    Report,
+    SectionReport,
+    StepReport,
+    WaitReport,
+)
+from requorum.audit.text import command_title, visible
+from requorum.audit.times import clock, duration, milliseconds
+
+_NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
+"""An arbitrary, fixed UUID from which the result IDs are derived."""
+
+_CONTROL_NODE = "bastion"
+"""The control node's name in a journal."""
+
+_STATUS: dict[Outcome, str] = {
+    "passed": Status.PASSED, "failed": Status.FAILED, "interrupted": Status.BROKEN, "blocked": Status.SKIPPED,
+    "deferred": Status.SKIPPED, "skipped": Status.SKIPPED, "not reached": Status.SKIPPED,
+}  # fmt: skip
+
+_CATEGORIES = (
+    ("Blocked: an earlier step failed", Status.SKIPPED, "(?s)^BLOCKED.*"),
+    ("Skipped: not evaluated", Status.SKIPPED, "(?s)^SKIPPED.*"),
+    ("Not reached", Status.SKIPPED, "(?s)^NOT REACHED.*"),
+    ("Interrupted: the state may be unknown", Status.BROKEN, "(?s).*"),
+    ("Precondition: the step changed nothing", Status.FAILED, "(?s)^precondition.*"),
+    ("Action: the state may be unknown", Status.FAILED, "(?s)^action.*"),
+    ("Postcondition: verification failed", Status.FAILED, "(?s)^postcondition.*"),
+)
+
+
+def _id(*names: str) -> str:
+    return str(uuid.uuid5(_NAMESPACE, "\n".join(names)))
+
+
+def _item(name: str, status: str, began: str, ended: str) -> TestStepResult:
+    item = TestStepResult(name=visible(name), status=status)
+    item.start, item.stop = milliseconds(began), milliseconds(ended)
+    return item
+
+
+@dataclass(frozen=True, slots=True)
+class _Writer:
+    """Write the results and attachments of one run into a directory."""
+
+    directory: Path
+    run: str
+    last: str
+
+    def attachment(self, record: int, name: str, text: str) -> Attachment:
+        """Write the full text to a file named after its record, and return the reference to it."""
+        source = f"{_id(self.run, str(record), name)}-attachment.txt"
+        (self.directory / source).write_text(visible(text), encoding="utf-8")
+        return Attachment(name=name, source=source, type="text/plain")
+
+    def copy(self, attached: Attached) -> Attachment:
+        """Copy a site's attachment from the run's directory. If it is missing or altered, attach that fact instead."""
+        source = f"{_id(self.run, attached.file)}-attachment{Path(attached.file).suffix}"
+        content = None
+        with suppress(OSError):
+            content = (self.directory.parent / ATTACHMENTS / Path(attached.file).name).read_bytes()
+        if content is None or hashlib.sha256(content).hexdigest() != attached.sha256:
+            fault = f"{ATTACHMENTS}/{attached.file} is missing or does not match its checksum in the journal."
+            return self.attachment(0, f"{visible(attached.name)} (unavailable)", fault)
+        (self.directory / source).write_bytes(content)
+        return Attachment(name=visible(attached.name), source=source, type=attached.media_type)
+
+    def add_events(self, item: TestResult | TestStepResult, events: Iterable[Event]) -> None:
+        """Add events to a result or to one of its steps."""
+        for event in events:
+            if isinstance(event, AttachmentReport):
+                item.attachments.append(self.copy(event.attached))
+            else:
+                item.steps.append(self.event(event))
+
+    def result(self, result: TestResult) -> None:
+        """Write one result in Allure's format, which omits empty fields."""
+        data = attr.asdict(result, filter=lambda _, value: bool(value) or value is False or value == 0)
+        text = json.dumps(data, ensure_ascii=True, sort_keys=True)  # with an indent, json is several times slower
+        (self.directory / TestResult.file_pattern.format(prefix=result.uuid)).write_text(text, encoding="utf-8")
+
+    def command(self, command: CommandReport) -> TestStepResult:
+        """Convert a command. Its text and output go into one attachment."""
+        code = "no exit status" if command.exit is None else f"exit {command.exit}"
+        item = _item(f"{clock(command.at)} UTC  {command_title(command.command)}  → {code}",
+                     Status.BROKEN if command.exit is None else Status.PASSED, command.at, command.at)  # fmt: skip
+        item.start = item.stop - command.milliseconds
+        text = f"{command.command}\n\n{code}, {duration(command.milliseconds / 1000)}, {command.host}, ended {command.at}\n"
+        text += "".join(f"\n{n}:\n{s}" for n, s in (("stdout", command.stdout), ("stderr", command.stderr)) if s)
+        item.attachments.append(self.attachment(command.record, "command and output", text))
+        return item
+
+    def change(self, change: ChangeReport) -> TestStepResult:
+        """Convert a change: first its command or diff, then the commands that applied it."""
+        status = {"failed": Status.FAILED, "unknown": Status.BROKEN}.get(change.result, Status.PASSED)
+        item = _item(
+            f"{clock(change.began)} UTC  {change.title}: {change.result}",
+            status,
+            change.began,
+            change.ended or self.last,
+        )
+        item.statusDetails = StatusDetails(message=visible(change.detail)) if change.detail else None
+        shown = _item("what was changed", Status.PASSED, change.began, change.began)
+        shown.attachments.append(self.attachment(change.record, "command or diff", change.shown))
+        item.steps = [shown, *map(self.command, change.commands)]
+        return item
+
+    def event(self, event: CommandReport | ChangeReport | WaitReport | NoteReport | SectionReport) -> TestStepResult:
+        """Convert an event to an Allure step."""
+        match event:
+            case SectionReport():
+                item = _item(event.title, _STATUS[event.outcome], event.began, event.ended or self.last)
+                self.add_events(item, event.events)
+                return item
+            case CommandReport():
+                return self.command(event)
+            case ChangeReport():
+                return self.change(event)
+            case WaitReport():
+                limit = duration(event.seconds)
+                name = f"{clock(event.began)} UTC  waited: {event.what}, timeout {limit}"
+                return _item(
+                    name, Status.PASSED if event.until else Status.BROKEN, event.began, event.until or self.last
+                )
+            case NoteReport():
+                return _item(f"{clock(event.at)} UTC  note: {event.text}", Status.PASSED, event.at, event.at)
+
+    def phase(self, phase: PhaseReport) -> TestStepResult:
+        """Convert a phase and its events."""
+        name = f"{clock(phase.began)} UTC  {phase.kind}: {phase.text}"
+        item = _item(name, _STATUS[phase.outcome], phase.began, phase.ended or self.last)
+        item.statusDetails = _details(phase)
+        self.add_events(item, phase.events)
+        return item
+
+    def step(self, report: Report, step: StepReport, order: int) -> TestResult:
+        """Convert one step on one host."""
+        began = step.began or step.ended or self.last
+        title = f"{step.name} [{'control node' if step.host == _CONTROL_NODE else step.host}]"
+        result = self._result(report, step.id, title, step.stage or "Steps", step.host, order)
+        result.status = _STATUS[step.outcome]
+        result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
+        result.statusDetails = _reason(step)
+        result.description = visible(step.description) or None
+        result.steps = [self.phase(phase) for phase in step.phases]
+        self.add_events(result, step.events)
+        result.steps.sort(key=lambda item: item.start)
+        return result
+
+    def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
+        """Convert the survey of one host: its facts, then its commands."""
+        result = self._result(report, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
+        surveyed = next((s for s in report.hosts if s.record.host == host), None)
+        reached = surveyed is None or surveyed.record.reached
+        result.status = Status.PASSED if reached else Status.SKIPPED
+        result.statusDetails = None if reached else StatusDetails(message="The host is unreachable over SSH.")
+        self.add_events(result, events)
+        stop = milliseconds(surveyed.at if surveyed else report.began)
+        result.start = min([stop, *(step.start for step in result.steps)])
+        result.stop = max([stop, *(step.stop for step in result.steps)])
+        if surveyed:
+            found = "".join(f"{label}: {value}\n" for label, value in surveyed.record.found)
+            facts = _item("what was found", Status.PASSED, surveyed.at, surveyed.at)
+            facts.attachments.append(self.attachment(0, f"facts of {host}", found))
+            result.steps.insert(0, facts)
+        return result
+
+    def _result(self, report: Report, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
+        cluster = report.run.cluster if report.run else "unknown cluster"
+        result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{cluster}: {name}")
+        result.testCaseId = result.historyId = _id(cluster, name)
+        result.titlePath = [cluster, visible(suite)]
+        labels = {"parentSuite": cluster, "suite": suite, "target": host, "order": str(order), "framework": "requorum"}
+        result.labels = [Label(name=key, value=visible(value)) for key, value in labels.items()]
+        result.parameters = [Parameter(name="host", value=visible(host))]
+        return result
+
+
+def _details(phase: PhaseReport) -> StatusDetails | None:
+    lines = [f"{phase.kind}: {phase.text}"]
+    lines += [f"expected: {phase.expected}"] if phase.expected else []
+    lines += [f"found: {phase.found}"] if phase.found else []
+    lines += [f"next: {phase.advice}"] if phase.advice else []
+    lines += [f"problem codes: {', '.join(phase.codes)}"] if phase.codes else []
+    return StatusDetails(message=visible("\n".join(lines))) if phase.is_failure else None
+
+
+def _reason(step: StepReport) -> StatusDetails | None:
+    if step.outcome == "passed":
+        return None
+    if step.failed_phase:
+        details = _details(step.failed_phase)
+        if details and step.outcome == "interrupted":
+            details.message = f"INTERRUPTED in {details.message}"
+        return details
+    prefix = step.outcome.upper()
+    reason = (
+        step.reason if step.reason.upper().startswith(prefix) else f"{prefix}: {step.reason}" if step.reason else prefix
+    )
+    return StatusDetails(message=visible(reason))
+
+
+def _property(text: str) -> str:
+    return visible(text).replace("\\", "\\\\").replace("\n", " ")
+
+
+def _write_run(directory: Path, report: Report, run: Run, conclusion: Conclusion) -> None:
+    environment = {
+        "answer": conclusion.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
+        "operator": f"{run.operator} on {run.machine}", "command": rerun_command(run), "inventory": run.inventory,
+        "inventory.sha256": run.inventory_sha256, "began": report.began, "last.record": report.last,
+        "verdict": report.verdict.verdict if report.verdict else "none",
+        **({} if report.is_restore else {"survivor": report.survivor or "none"}),
+        **({"snapshot": report.snapshot.source, "snapshot.sha256": report.snapshot.sha256} if report.snapshot else {}),
+        "journal.head": report.chain.head, "versions": ", ".join(run.versions),
+    }  # fmt: skip
+    text = "".join(f"{key} = {_property(value)}\n" for key, value in environment.items())
+    (directory / "environment.properties").write_text(text, encoding="utf-8")
+    executor = {
+        "name": "Requorum",
+        "type": "requorum",
+        "buildName": run.run,
+        "reportName": f"{run.cluster}: {conclusion.title}",
+    }
+    _write_json(directory / "executor.json", executor)
+
+
+def _write_json(path: Path, data: object) -> None:
+    path.write_text(json.dumps(data, indent=1, ensure_ascii=True) + "\n", encoding="utf-8")
+
+
+def _survey(report: Report) -> Iterable[tuple[str, list[Event]]]:
+    """Return each host with its events outside of the steps, in survey order."""
+    hosts: dict[str, list[Event]] = {surveyed.record.host: [] for surveyed in report.hosts}
+    for event in report.survey:
+        host = event.host if isinstance(event, (CommandReport, ChangeReport, NoteReport)) else ""
+        hosts.setdefault(host or "control node", []).append(event)
+    return hosts.items()
+
+
+def write_results(report: Report, directory: Path) -> None:
+    """Write the results of a run into an existing, empty directory inside the run's directory.
+
+    Raises OSError if a file cannot be written.
+    """
+    if report.run is None:
+        return
+    writer = _Writer(directory, report.run.run, report.last)
+    for host, events in _survey(report):
+        writer.result(writer.survey(report, host, events))
+    latest = 0
+    for order, step in enumerate(report.steps, start=1):
+        result = writer.step(report, step, order)
+        if not step.began:  # Allure sorts by start time, and steps that did not run end in the same millisecond
+            result.start = result.stop = max(result.start, latest + 1)
+        latest = max(latest, result.start)
+        writer.result(result)
+    _write_run(directory, report, report.run, conclude(report))
+    categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
+    _write_json(directory / "categories.json", categories)

@@ -1,0 +1,198 @@
+"""Build the report model from the entries of a journal. No I/O.
+
+Several processes write to one journal, so the entries of different steps are interleaved. Each entry names its step.
+The entries of one step are in order, because one process runs it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+
+from requorum.audit.journal import records
+from requorum.audit.journal.file import START, Entry
+from requorum.audit.plan_comparison import compare
+from requorum.audit.report.model import (
+    AttachmentReport,
+    Chain,
+    ChangeReport,
+    CommandReport,
+    Event,
+    Gap,
+    NoteReport,
+    PhaseReport,
+    Report,
+    SectionReport,
+    StepReport,
+    Timed,
+    WaitReport,
+)
+from requorum.audit.times import between
+
+GAP_SECONDS = 60.0
+"""A period without a record is reported if it is longer than this."""
+
+
+@dataclass(slots=True)
+class _Step:
+    """The report of a step, and those of its parts whose end has not been read."""
+
+    report: StepReport
+    open_changes: list[ChangeReport] = field(default_factory=list)
+    open_sections: dict[str, tuple[SectionReport, PhaseReport | None]] = field(default_factory=dict)
+    """Each with the phase that contains it. The events of a phase inside a section stay with that phase."""
+
+    @property
+    def _open_phase(self) -> PhaseReport | None:
+        phases = self.report.phases
+        return phases[-1] if phases and not phases[-1].ended else None
+
+    @property
+    def _open_events(self) -> list[Event]:
+        """The events of the innermost open section or phase."""
+        phase = self._open_phase
+        sections = (section for section, within in reversed(self.open_sections.values()) if within is phase)
+        return (next(sections, None) or phase or self.report).events
+
+    def add(self, entry: Entry) -> None:
+        """Add something that happened during this step."""
+        record, events = entry.record, self._open_events
+        if not isinstance(record, records.CommandRan):  # polling commands do not end a wait
+            last = next((event for event in reversed(events) if not isinstance(event, CommandReport)), None)
+            if isinstance(last, WaitReport):
+                last.until = last.until or entry.at
+        match record:
+            case records.PhaseBegan():
+                self.report.phases.append(PhaseReport(record.word, record.text, entry.at))
+            case records.PhaseEnded():
+                self._end_phase(entry, record)
+            case records.CommandRan():
+                self._add_command(entry, record)
+            case records.ChangeIntended():
+                self._begin_change(entry, record)
+            case records.ChangeEnded():
+                self._end_change(entry, record)
+            case records.WaitBegan():
+                events.append(WaitReport(entry.at, "", record.what, record.seconds))
+            case records.Noted():
+                events.append(NoteReport(entry.at, record.host, record.text, record.topic))
+            case records.Attached():
+                events.append(AttachmentReport(entry.at, record))
+            case records.SectionBegan():
+                section = SectionReport(record.title, entry.at)
+                self.open_sections[record.section] = section, self._open_phase
+                events.append(section)
+            case records.SectionEnded() if record.section in self.open_sections:
+                section, _ = self.open_sections.pop(record.section)
+                section.ended, section.outcome = entry.at, record.outcome
+
+    def _add_command(self, entry: Entry, record: records.CommandRan) -> None:
+        result = (record.exit, record.milliseconds, record.stdout, record.stderr)
+        command = CommandReport(entry.number, entry.at, record.host, record.command, *result)
+        change = next((one for one in reversed(self.open_changes) if one.host == record.host), None)
+        (change.commands if change else self._open_events).append(command)
+
+    def _end_phase(self, entry: Entry, record: records.PhaseEnded) -> None:
+        phase = self._open_phase
+        if phase is None or (phase.kind, phase.text) != (record.word, record.text):
+            phase = PhaseReport(record.word, record.text, entry.at)
+            self.report.phases.append(phase)
+        phase.ended, phase.outcome = entry.at, record.outcome
+        phase.expected, phase.found, phase.advice = record.expected, record.found, record.advice
+        phase.codes = record.codes
+
+    def _begin_change(self, entry: Entry, record: records.ChangeIntended | records.ChangeEnded) -> ChangeReport:
+        change = ChangeReport(entry.number, record.step, record.host, record.change, record.shown, entry.at)
+        self.open_changes.append(change)
+        self._open_events.append(change)
+        return change
+
+    def _end_change(self, entry: Entry, record: records.ChangeEnded) -> None:
+        begun = (one for one in self.open_changes if (one.change, one.host) == (record.change, record.host))
+        change = next(begun, None) or self._begin_change(entry, record)
+        self.open_changes.remove(change)
+        change.ended, change.result, change.detail = entry.at, record.result, record.detail
+
+
+class _Builder:
+    """Fill in the report of one run. The planned steps come first, then any others in order of appearance."""
+
+    def __init__(self, report: Report, planned: Iterable[records.PlannedStep]) -> None:
+        self._report = report
+        self._steps = {
+            one.step: _Step(StepReport(one.step, one.number, one.title, one.host, one.stage, one.section))
+            for one in planned
+        }
+        report.steps = [step.report for step in self._steps.values()]
+        self._steps[""] = _Step(StepReport("", 0, "", "", "", "", events=report.survey))  # outside of the steps
+
+    def _step(self, name: str) -> _Step:
+        if name not in self._steps:
+            self._steps[name] = _Step(StepReport(name, 0, name, "", "not in the plan", ""))
+            self._report.steps.append(self._steps[name].report)
+        return self._steps[name]
+
+    def add(self, entry: Entry) -> None:
+        """Add an entry to the part of the report that it belongs to."""
+        record, report = entry.record, self._report
+        match record:
+            case records.Run():
+                report.run = report.run or record
+            case records.HostSurveyed():
+                report.hosts.append(Timed(entry.at, record))
+            case records.VerdictGiven():
+                if report.run and record.recovery:
+                    report.run = replace(report.run, recovery=record.recovery)
+                report.verdicts.append(Timed(entry.at, record))
+            case records.RepairFound():
+                report.repairs += (record,)
+            case records.SnapshotGiven():
+                report.snapshot = record
+            case records.Confirmed():
+                report.confirmation = Timed(entry.at, record)
+            case records.RunOutline():
+                report.earlier += (record,)
+            case records.Planned() | records.PlanRecorded() | records.FetchPending():
+                pass  # the plan has been read already, and a fetch shows only once it is verified
+            case records.StepBegan():
+                step = self._step(record.step).report
+                step.began, step.host = step.began or entry.at, step.host or record.host
+                step.outcome = step.outcome if step.ended else "interrupted"
+            case records.StepEnded():
+                step = self._step(record.step).report
+                step.ended, step.host, step.record = entry.at, step.host or record.host, entry.number
+                step.outcome, step.reason = record.outcome, record.reason
+            case records.BackupVerified():
+                _add_backup(report.backups, record)
+            case records.Ended():
+                report.ended = record
+            case _:
+                self._step(record.step).add(entry)
+
+
+def _add_backup(backups: list[records.BackupVerified], record: records.BackupVerified) -> None:
+    """Add a backup, or join the record of its archive with that of the copy on the host."""
+    for at, other in enumerate(backups):
+        if (other.host, other.place) == (record.host, record.place) and bool(other.copy) != bool(record.copy):
+            fetched, on_host = (other, record) if other.copy else (record, other)
+            backups[at] = replace(on_host, copy=fetched.copy, sha256=fetched.sha256)
+            return
+    backups.append(record)
+
+
+def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Report:
+    """Return the report of a run from its entries, given in journal order.
+
+    If the journal fails verification, `line` and `fault` say where and why, and `entries` are those before that line.
+    """
+    entries = list(entries)
+    recorded = [entry.record for entry in entries]
+    report = Report(Chain(0, START, line, fault), plan=compare(recorded))
+    builder = _Builder(report, (step for one in recorded if isinstance(one, records.Planned) for step in one.steps))
+    for entry in entries:
+        if (between(report.last, entry.at) or 0.0) > GAP_SECONDS:
+            report.gaps.append(Gap(report.chain.records, report.last, entry.at))
+        builder.add(entry)
+        report.began, report.last = report.began or entry.at, entry.at
+        report.chain = Chain(entry.number, entry.hash, line, fault)
+    return report

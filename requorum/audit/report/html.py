@@ -1,0 +1,115 @@
+"""Render report.html from the template.
+
+The page is one file with no scripts and no network access. The same journal always gives the same bytes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable
+from itertools import groupby
+
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from markupsafe import Markup, escape
+
+from requorum.audit import text, times
+from requorum.audit.report.conclusion import conclude, rerun_command
+from requorum.audit.report.model import (
+    AttachmentReport,
+    ChangeReport,
+    CommandReport,
+    Event,
+    NoteReport,
+    Report,
+    SectionReport,
+    StepReport,
+    WaitReport,
+)
+from requorum.audit.report.overview import absence, key_facts
+from requorum.audit.report.recovery import recovery_of
+from requorum.audit.report.timeline import timeline_of
+
+_CODE = re.compile(r"(?<=^  )(.+)|(?<!`)`([^`\n]+)`(?!`)", re.MULTILINE)
+"""An indented line, which is a command and keeps any backticks, or a phrase in backticks."""
+_EVENT_KINDS = {
+    CommandReport: "commands",
+    ChangeReport: "change",
+    WaitReport: "wait",
+    NoteReport: "note",
+    SectionReport: "section",
+    AttachmentReport: "attachment",
+}
+
+
+def render_page(report: Report) -> str:
+    """Return the text of report.html."""
+    template = _environment().get_template("report.html.j2")
+    recovery = recovery_of(report)
+    return template.render(
+        report=report,
+        recovery=recovery,
+        facts=key_facts(report, recovery),
+        timeline=timeline_of(report, recovery),
+        conclusion=conclude(report),
+        anchors={step.id: f"step-{number}" for number, step in enumerate(report.steps, start=1)},
+        steps_by_id={step.id: step for step in report.steps},
+        stages=[(stage, list(steps)) for stage, steps in groupby(report.steps, key=lambda step: step.stage)],
+        outcome_counts=Counter(step.outcome for step in report.steps),
+        survey_labels=list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.record.found)),
+    )
+
+
+def _environment() -> Environment:
+    environment = Environment(
+        loader=PackageLoader("requorum.audit.report"),
+        autoescape=True,
+        finalize=_finalize,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        keep_trailing_newline=True,
+    )
+    environment.filters.update(
+        visible=text.visible,
+        prose=_prose,
+        excerpt=text.excerpt,
+        shorten=text.shorten,
+        command_title=text.command_title,
+        readable_sizes=text.readable_sizes,
+        absence=absence,
+        clock=times.clock,
+        date_and_clock=times.date_and_clock,
+        duration=times.duration,
+        rerun_command=rerun_command,
+        group_events=_group_events,
+        found_without_rollback=_found_without_rollback,
+    )
+    environment.tests.update(short_diff=lambda shown: len(shown) <= text.DISPLAY_LIMIT and text.is_diff(shown))
+    environment.globals.update(between=times.between)
+    return environment
+
+
+def _finalize(value: object) -> object:
+    """Apply `visible` to every value that a template prints, so that no template can forget it."""
+    return text.visible(value) if isinstance(value, str) and not isinstance(value, Markup) else value
+
+
+def _prose(message: str) -> Markup:
+    """Escape a message, and show its commands and names as code."""
+    escaped = str(escape(text.visible(message)))
+    return Markup(_CODE.sub(lambda found: f"<code>{found[1] or found[2]}</code>", escaped))
+
+
+def _group_events(events: Iterable[Event]) -> list[tuple[str, list[Event]]]:
+    """Group consecutive events of one kind, so that a long series of commands can be folded."""
+    return [(_EVENT_KINDS[kind], list(group)) for kind, group in groupby(events, key=type)]
+
+
+def _found_without_rollback(step: StepReport) -> str:
+    """Return what the failed phase found, without the rollback note at its end.
+
+    The page prints that note separately. Otherwise a long service log before it would push it out of the excerpt.
+    """
+    found = step.failed_phase.found if step.failed_phase else ""
+    return found.replace(step.rollback.text, "").strip() if step.rollback else found

@@ -1,0 +1,188 @@
+"""Word the key facts at the top of report.html. A fact that does not apply to a run is left out. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+from requorum.audit.journal.records import RunOutline
+from requorum.audit.report.model import Report
+from requorum.audit.report.recovery import RESTORE, Recovery
+from requorum.audit.times import age, between, clock, date_and_clock, duration
+
+
+@dataclass(frozen=True, slots=True)
+class Fact:
+    """A label, its value, and an explanation in smaller type."""
+
+    label: str
+    value: str
+    detail: str = ""
+    link: str = ""
+    style: Literal["", "broad", "broad prose"] = ""
+    """A broad fact takes two columns. Prose is a value of whole sentences."""
+
+
+def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
+    """Return the facts for the top of the page, the most important first."""
+    if report.run is None:
+        return []
+    facts = [
+        *_time_without_quorum(report, recovery),
+        *_data_loss(report, recovery),
+        *(_snapshot(report) if report.is_restore else _survivor(report, recovery)),
+        *(Fact("Repair", repair.title, "\n".join(repair.hosts)) for repair in report.repairs),
+        *_point_of_no_return(report, recovery),
+        Fact("Operators" if len(recovery.operators) > 1 else "Operator", "\n".join(recovery.operators)),
+        Fact("Reason", "\n".join(recovery.reasons)),
+        _duration(report, recovery),
+        *_members(report),
+        *_backups(report, recovery),
+        Fact("Planned against done", report.plan.counts if report.plan else "", link="#plan"),
+    ]
+    return [fact for fact in facts if fact.value]
+
+
+def absence(run: RunOutline) -> str:
+    """Return why an earlier run is not shown in full; empty if it is."""
+    if run.availability == "damaged":
+        return "Its journal is damaged or empty."
+    if run.availability == "unread":
+        return "Its journal was too large or too slow to read."
+    if run.availability == "unrecorded":
+        return "This run recorded only its name."
+    if run.availability == "missing":
+        return "Its directory was not on this control node."
+    return ""
+
+
+def _acts(report: Report, recovery: Recovery) -> bool:
+    """Return whether a recovery has begun, as opposed to being planned, refused or not needed."""
+    return bool(report.effective_changes) or len(recovery.runs) > 1
+
+
+def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    label = "Time without quorum"
+    if not recovery.outages:
+        if not recovery.is_complete:
+            yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
+        elif _acts(report, recovery) and recovery.runs[-1].verdict in ("degraded", "unfinished"):
+            yield Fact(label, "none observed", "No survey found the quorum lost.")
+        return
+    first, last = recovery.outages[0], recovery.outages[-1]
+    if first.is_intended:
+        start = f"The restore stopped the cluster at {date_and_clock(first.began)}."
+    elif first.is_start_estimated:
+        start = f"Start estimated from etcd's log: the leader was lost at {date_and_clock(first.began)}."
+    else:
+        start = f"Start not recorded; counted from the first survey, {date_and_clock(first.began)}."
+    end = {
+        "write": f"End measured: a write was verified at {_time_after(first.began, last.ended)}.",
+        "survey": f"End not measured: a later run found a quorum at {_time_after(first.began, last.over_by)}.",
+        "open": "No write had been verified when this run ended.",
+    }[last.end]
+    several = f" This is the sum of {len(recovery.outages)} periods." if len(recovery.outages) > 1 else ""
+    prefix = "about" if recovery.accuracy == "estimated" else "at least"
+    seconds = int(recovery.seconds_without_quorum or 0)  # the log has whole seconds
+    length = f"{seconds} s" if seconds < 60 else duration(seconds)
+    value = f"{prefix} {length}" if recovery.accuracy else "unknown"
+    yield Fact(label, value, f"{start} {end}{several}", style="broad")
+
+
+def _time_after(earlier: str, at: str) -> str:
+    """Format a time, with its date only if that differs from the earlier one's."""
+    return clock(at) if at[:10] == earlier[:10] else date_and_clock(at)
+
+
+def _concerns_recovery(report: Report, recovery: Recovery) -> bool:
+    own = recovery.runs[-1]
+    return own.mode != "checks" and (own.verdict != "healthy" or _acts(report, recovery))
+
+
+def _survivor(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    if not _concerns_recovery(report, recovery):
+        return
+    if not any(run.verdict == "lost" for run in recovery.runs):
+        detail = "Membership changes go through it."
+    elif recovery.no_return.state == "passed":
+        detail = "The new cluster was forced from its data."
+    else:
+        detail = "Chosen as the source of a new cluster."
+    yield Fact("Survivor", report.survivor, detail)
+
+
+def _snapshot(report: Report) -> Iterator[Fact]:
+    if snapshot := report.snapshot:
+        details = [snapshot.source]
+        if (seconds := between(snapshot.taken_at, report.began)) is not None:
+            details.append(f"Taken {date_and_clock(snapshot.taken_at)}, {age(seconds)} before this run.")
+        if snapshot.has_checksum is False:
+            details.append("It has no checksum.")
+        keys = "" if snapshot.keys is None else f", {snapshot.keys:,} key{'' if snapshot.keys == 1 else 's'}"
+        yield Fact("Snapshot", f"Revision {snapshot.revision}{keys}", "\n".join(details), "#snapshot", "broad")
+
+
+def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    if not _concerns_recovery(report, recovery):
+        return
+    is_forced = any(run.verdict == "lost" for run in recovery.runs)
+    if report.terms.is_rollback and not recovery.no_return.state:
+        if report.ended and report.ended.exit == 0 and report.effective_changes:
+            yield Fact("Data loss", "None from this recovery", f"It was rolled back before {report.terms.no_return}.")
+    elif report.is_restore and (recovery.is_complete or recovery.runs[-1].verdict == RESTORE):
+        label = "Data loss" if recovery.no_return.state else "Data loss if the snapshot is restored"
+        yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
+    elif not is_forced and not recovery.is_complete:
+        yield Fact("Data loss", "See the first run's report", recovery.loss, "#runs", "broad")
+    else:
+        label = "Data loss if a new cluster is forced" if is_forced and not recovery.no_return.state else "Data loss"
+        yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
+
+
+def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    label, crossing, own = "Point of no return", recovery.no_return, recovery.runs[-1]
+    names = [run.run for run in recovery.runs]
+    run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
+    where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
+    if crossing.state == "passed":
+        yield Fact(label, "Passed", where if crossing.at else f"{report.terms.passed} No journal here shows when.")
+    elif crossing.state == "possible":
+        yield Fact(label, "May have been passed", f"{where} Its effect was not verified; the next run will find out.")
+    elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
+        yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
+    elif _acts(report, recovery):
+        yield Fact(label, "Not passed", report.terms.not_passed)
+
+
+def _duration(report: Report, recovery: Recovery) -> Fact:
+    span = f"{date_and_clock(recovery.began)} to {_time_after(recovery.began, report.last)}"
+    length = duration(between(recovery.began, report.last))
+    if len(recovery.runs) == 1:
+        return Fact("Duration" if report.ended else "Duration to the last record", length, span)
+    value = f"{'' if recovery.is_complete else 'at least '}{length} in {len(recovery.runs)} runs"
+    return Fact("Duration", value, span, "#runs")
+
+
+def _members(report: Report) -> Iterator[Fact]:
+    if report.ended and report.ended.healthy:
+        healthy, missing = report.ended.healthy, report.ended.missing
+        detail = "\n".join(("Missing or unhealthy:", *missing)) if missing else ""
+        yield Fact("Healthy members", f"{len(healthy)} of {len(healthy) + len(missing)}", detail)
+    elif report.effective_changes:
+        was_checked = report.ended is not None and bool(report.ended.missing)
+        yield Fact("Healthy members", "none" if was_checked else "not checked")
+    elif report.verdict:
+        yield Fact("Verdict at the start", report.verdict.verdict, link="#verdict")
+
+
+def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    if report.backups:
+        more = " in this run" if len(recovery.runs) > 1 else ""
+        yield Fact("Backups", f"{len(report.backups)} verified{more}", report.terms.backups, "#backups")
+    elif report.terms.backups:
+        return  # a restore onto empty hosts has nothing to copy
+    elif report.effective_changes and len(recovery.runs) > 1:
+        yield Fact("Backups", "see the earlier runs", link="#runs")
+    elif report.effective_changes and not report.terms.is_rollback:
+        yield Fact("Backups", "none recorded")  # an abort takes none: it keeps those of the recovery

@@ -1,0 +1,164 @@
+"""Combine the outlines of a recovery's runs: the time without quorum and the point of no return. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from requorum.audit.journal.records import NoReturn, RunOutline
+from requorum.audit.report.model import Report
+from requorum.audit.report.outline import outline_of
+from requorum.audit.times import between
+
+RESTORE = "restore"
+NEW_CLUSTER = ("lost", RESTORE)
+"""The verdicts under which a new cluster is started."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A period without quorum."""
+
+    began: str
+    """When the leader was lost if a service log shows that, otherwise `observed`."""
+    observed: str
+    """When a survey first found no quorum."""
+    ended: str
+    """The first verified write, otherwise the last time at which there certainly was no quorum."""
+    end: Literal["write", "survey", "open"] = "open"
+    """What shows that it is over: a write, a later survey, or nothing."""
+    over_by: str = ""
+    """The time of that later survey."""
+    is_intended: bool = False
+    """A restore stopped a cluster that had quorum. `began` is when the last member was fenced."""
+
+    @property
+    def is_start_estimated(self) -> bool:
+        """Whether the start comes from a service log, or is that of the step that cost the quorum."""
+        return self.began != self.observed
+
+
+@dataclass(frozen=True, slots=True)
+class Crossing:
+    """Whether the point of no return was passed. `run`, `at` and `step` are empty if no journal shows that."""
+
+    state: NoReturn = ""
+    run: str = ""
+    at: str = ""
+    step: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Recovery:
+    """All runs of one recovery, up to and including that of the report."""
+
+    runs: tuple[RunOutline, ...]
+    outages: tuple[Outage, ...]
+    no_return: Crossing
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every run's journal was read to its end."""
+        return all(run.availability != "damaged" and run.began for run in self.runs)
+
+    @property
+    def began(self) -> str:
+        """The start of the first run that is known."""
+        return next((run.began for run in self.runs if run.began), "")
+
+    @property
+    def operators(self) -> tuple[str, ...]:
+        """The operators, in order of appearance."""
+        return tuple(dict.fromkeys(run.operator for run in self.runs if run.operator))
+
+    @property
+    def reasons(self) -> tuple[str, ...]:
+        """The distinct values of `--reason`."""
+        return tuple(dict.fromkeys(run.reason for run in self.runs if run.reason))
+
+    @property
+    def loss(self) -> str:
+        """The possible data loss, as determined by the run that began a restore, or the last that was to force."""
+        if restores := [run for run in self.runs if run.verdict == RESTORE]:
+            return restores[0].loss
+        return next((run.loss for run in reversed(self.runs) if run.verdict == "lost"), self.runs[-1].loss)
+
+    @property
+    def seconds_without_quorum(self) -> float | None:
+        """The length of all outages; None if there is none, or the clocks contradict each other."""
+        lengths = [between(outage.began, outage.ended) for outage in self.outages]
+        return None if not lengths or None in lengths else sum(length or 0 for length in lengths)
+
+    @property
+    def accuracy(self) -> Literal["", "estimated", "at least"]:
+        """How `seconds_without_quorum` is to be read. It is never exact: no run sees the quorum being lost."""
+        if self.seconds_without_quorum is None:
+            return ""
+        is_whole = self.is_complete and all(one.is_start_estimated and one.end == "write" for one in self.outages)
+        return "estimated" if is_whole else "at least"
+
+
+def recovery_of(report: Report) -> Recovery:
+    """Return the recovery that a run belongs to."""
+    runs, run = (*report.earlier, outline_of(report)), report.run
+    if run and run.mode in ("recovery", "abort") and run.recovery != run.run and not report.earlier:
+        runs = (RunOutline(run.recovery, "unrecorded"), *runs)  # as in journals of the first release
+    return Recovery(runs, tuple(_outages(runs)), _crossing(runs))
+
+
+def found_quorum(run: RunOutline) -> bool:
+    """Return whether the cluster had quorum when the run surveyed it."""
+    is_serving = any(one.state == "serving" and one.at <= run.surveyed_at for one in run.states)
+    return is_serving or run.verdict in ("healthy", "degraded")
+
+
+def _has_no_quorum(run: RunOutline) -> bool:
+    return run.verdict == "lost" or (run.verdict == RESTORE and not found_quorum(run))
+
+
+def _stopped_by_restore(run: RunOutline) -> str:
+    """Return when a restore had stopped the cluster that its survey found serving; empty if it did not."""
+    fenced = [one.at for one in run.states if one.state == "fenced" and one.at > run.surveyed_at]
+    return max(fenced, default="") if run.verdict == RESTORE and found_quorum(run) else ""
+
+
+def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
+    current: Outage | None = None
+    previous_end = ""
+    for run in (run for run in runs if run.surveyed_at):
+        if current and not run.writable_at and found_quorum(run):
+            yield replace(current, end="survey", over_by=run.surveyed_at)
+            current, previous_end = None, run.surveyed_at
+        if current is None and (stopped := _stopped_by_restore(run)):
+            current = Outage(stopped, stopped, stopped, is_intended=True)
+        elif current is None and (_has_no_quorum(run) or run.writable_at):
+            # A host whose clock is ahead can report a time after the survey.
+            is_plausible = previous_end < run.leader_lost_at < run.surveyed_at
+            current = Outage(run.leader_lost_at if is_plausible else run.surveyed_at, run.surveyed_at, run.surveyed_at)
+        if current and run.writable_at:
+            yield replace(current, ended=run.writable_at, end="write")
+            yield from (Outage(began, ended, ended, "write") for began, ended in run.relapses)
+            current, previous_end = None, run.writable_at
+        elif current and run.verdict in NEW_CLUSTER:  # the new cluster may have served writes that no run verified
+            current = replace(current, ended=run.no_return_at or run.last)
+    if current:
+        yield current
+
+
+def _crossing(runs: Sequence[RunOutline]) -> Crossing:
+    """Return the first change of the member list. A later survey settles one whose result was not recorded."""
+    found, is_unseen = Crossing(), False
+    for run in runs:
+        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and run.verdict not in NEW_CLUSTER)
+        if is_unseen and run.no_return == "passed":  # a run without a journal may have done so before
+            return Crossing("passed")
+        if run.found_past_no_return:
+            return replace(found, state="passed")
+        if run.found_past_no_return is False or run.result == "aborted":
+            found = Crossing()
+        if run.no_return:
+            found = Crossing(run.no_return, run.run, run.no_return_at, run.no_return_step)
+        if found.state == "passed":
+            break
+    return found

@@ -1,0 +1,304 @@
+"""Lay out the timeline picture: one lane per member, and one for the cluster's writes. No I/O.
+
+Positions are in percent of the width, so that the picture fits any screen while its text keeps its size.
+
+The scale is linear, except that a long period in which nothing happens is cut to a narrow, marked break.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from itertools import groupby, pairwise
+
+from requorum.audit.journal.records import Action, RunOutline
+from requorum.audit.report.model import Report
+from requorum.audit.report.outline import MEANINGS, function_of
+from requorum.audit.report.recovery import Recovery, found_quorum
+from requorum.audit.times import duration, parse_time
+
+IDLE_SECONDS = 90.0
+"""A longer period without activity is cut."""
+
+_BREAK, _ALL_BREAKS, _MARGIN_SECONDS = 9.0, 36.0, 1.0
+_TICK_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 86400)
+
+STATES = {
+    "serving": "serving",
+    "not-serving": "not serving",
+    "stopped": "stopped",
+    "fenced": "fenced",
+    "forced": "forced",
+    "joining": "joining",
+    "restarting": "restarting",
+    "started": "started",
+    "restored": "rolled back",
+    "unreachable": "unreachable",
+    "unknown": "state unknown",
+    "writable": "accepts writes",
+    "no-writes": "no writes",
+    "paused": "writes paused",
+    "estimated": "no writes (estimated)",
+}
+"""The name of each state of a lane, in the order of the legend."""
+
+WIDTHS = {"wide": 1000, "medium": 670, "narrow": 330}
+"""Labels are placed once for each of these smallest widths, in pixels. The style sheet shows one set."""
+
+_CHARACTER, _PADDING = 7.0, 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class Stretch:
+    """A period in Unix time, and where it is drawn."""
+
+    began: float
+    ended: float
+    left: float
+    right: float
+    is_cut: bool
+
+
+class Axis:
+    """The time axis for some periods of activity, of which there must be at least one."""
+
+    def __init__(self, active: Iterable[tuple[float, float]]) -> None:
+        periods: list[list[float]] = []
+        for began, ended in sorted(active):
+            if periods and began - periods[-1][1] <= IDLE_SECONDS:
+                periods[-1][1] = max(periods[-1][1], ended + _MARGIN_SECONDS)
+            else:
+                periods.append([began, max(began, ended) + _MARGIN_SECONDS])
+        breaks = len(periods) - 1
+        cut = min(_BREAK, _ALL_BREAKS / breaks) if breaks else 0.0
+        self._scale = (100 - cut * breaks) / sum(ended - began for began, ended in periods)
+        self.stretches: list[Stretch] = []
+        left = 0.0
+        for index, (began, ended) in enumerate(pairwise(edge for period in periods for edge in period)):
+            is_cut = index % 2 == 1
+            right = left + (cut if is_cut else (ended - began) * self._scale)
+            self.stretches.append(Stretch(began, ended, left, right, is_cut))
+            left = right
+
+    def position(self, time: float) -> float:
+        """Return where a time is drawn. One outside of the axis is drawn at its edge."""
+        for one in self.stretches:
+            if time <= one.ended:
+                return one.left + (one.right - one.left) * max(0.0, time - one.began) / (one.ended - one.began)
+        return 100.0
+
+    def ticks(self, spacing: float) -> Iterator[float]:
+        """Yield the times to label: the start of each stretch if there are cuts, then round times `spacing` percent apart."""
+        step = next((seconds for seconds in _TICK_SECONDS if seconds * self._scale >= spacing), None)
+        step = step or math.ceil(spacing / self._scale)
+        linear = [one for one in self.stretches if not one.is_cut]
+        if len(linear) > 1:
+            yield from (one.began for one in linear)
+        for one in linear:
+            yield from range(math.ceil(one.began / step) * step, math.ceil(one.ended - _MARGIN_SECONDS), step)
+
+
+@dataclass(frozen=True, slots=True)
+class Bar:
+    """A period on a lane. `kind` is a key of STATES, or the outcome of an action."""
+
+    left: float
+    width: float
+    kind: str
+    text: str
+    began: str
+    ended: str
+
+
+@dataclass(frozen=True, slots=True)
+class Label:
+    """Text that starts at `left`, on screens of the given size. `at` is the position that it refers to."""
+
+    left: float
+    text: str
+    size: str
+    at: float
+    kind: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Lane:
+    """The states of a member or of the cluster, and the actions on it."""
+
+    name: str
+    role: str
+    states: tuple[Bar, ...]
+    state_labels: tuple[Label, ...]
+    actions: tuple[Bar, ...]
+    action_labels: tuple[Label, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Timeline:
+    """Everything that the template draws."""
+
+    lanes: tuple[Lane, ...]
+    runs: tuple[Bar, ...]
+    run_labels: tuple[Label, ...]
+    breaks: tuple[Bar, ...]
+    break_labels: tuple[Label, ...]
+    ticks: tuple[Label, ...]
+    no_return: float | None
+    """The position of the point of no return, if it was or may have been passed."""
+    legend: dict[str, str]
+
+
+def timeline_of(report: Report, recovery: Recovery) -> Timeline | None:
+    """Return the picture of a recovery; None if no run has changed anything."""
+    runs = [run for run in recovery.runs if run.surveyed_at]
+    if not runs or not (report.effective_changes or any(run.actions for run in report.earlier)):
+        return None
+    axis = Axis(_activity(runs, recovery))
+    members = dict.fromkeys(change.host for run in runs for change in run.states)
+    actions = [action for run in runs for action in run.actions]
+    lanes = [
+        _lane(axis, "Cluster", "", _writes(axis, runs, recovery), [one for one in actions if one.host not in members])
+    ]
+    for host in members:
+        states = (bar for run in runs for bar in _states(axis, run, host))
+        role = "survivor" if host == report.survivor else ""
+        lanes.append(_lane(axis, host, role, states, [one for one in actions if one.host == host]))
+    numbered = [(number, run) for number, run in enumerate(recovery.runs, start=1) if run.began]
+    bars = tuple(_bar(axis, "run", f"run {number}", run.began, run.last) for number, run in numbered)
+    breaks = tuple(
+        Bar(one.left, one.right - one.left, "break", duration(one.ended - one.began), "", "")
+        for one in axis.stretches
+        if one.is_cut
+    )
+    used = {bar.kind for lane in lanes for bar in lane.states}
+    bars = bars if len(recovery.runs) > 1 else ()
+    return Timeline(
+        lanes=tuple(lanes),
+        runs=bars,
+        run_labels=_captions(bars),
+        breaks=breaks,
+        break_labels=_captions(breaks),
+        ticks=tuple(label for size in WIDTHS for label in _ticks(axis, size)),
+        no_return=axis.position(_unix(recovery.no_return.at)) if recovery.no_return.at else None,
+        legend={state: name for state, name in STATES.items() if state in used},
+    )
+
+
+def _captions(bars: tuple[Bar, ...]) -> tuple[Label, ...]:
+    return tuple(label for size in WIDTHS for label in _place([(b.left, b.text, b.kind) for b in bars], size))
+
+
+def _unix(at: str) -> float:
+    return parse_time(at).timestamp()
+
+
+def _activity(runs: Iterable[RunOutline], recovery: Recovery) -> Iterator[tuple[float, float]]:
+    moments = [outage.began for outage in recovery.outages]
+    for run in runs:
+        moments += [run.began, run.last, *(change.at for change in run.states)]
+        yield from ((_unix(action.began), _unix(action.ended)) for action in run.actions)
+    yield from ((_unix(at), _unix(at)) for at in moments)
+
+
+def _bar(axis: Axis, kind: str, text: str, began: str, ended: str) -> Bar:
+    left = axis.position(_unix(began))
+    return Bar(left, max(axis.position(_unix(ended)) - left, 0.2), kind, text, began, ended)
+
+
+def _states(axis: Axis, run: RunOutline, host: str) -> Iterator[Bar]:
+    """Yield a member's states during one run. Nothing is known about the time between runs."""
+    own = (change for change in run.states if change.host == host)
+    changes = [(next(same).at, state) for state, same in groupby(own, key=lambda change: change.state)]
+    for (began, state), (ended, _) in pairwise([*changes, (run.last, "unknown")]):
+        yield _bar(axis, state, STATES.get(state, state), began, ended)
+
+
+def _writes(axis: Axis, runs: list[RunOutline], recovery: Recovery) -> list[Bar]:
+    periods = []
+    for outage in recovery.outages:
+        if outage.is_start_estimated:
+            periods.append((outage.began, outage.observed, "estimated"))
+        periods.append((outage.observed, outage.ended, "no-writes"))
+    for run in runs:
+        if run.alarm_until and not run.writable_at:
+            periods.append((run.surveyed_at, run.alarm_until, "no-writes"))
+            if run.alarm_until == run.last:
+                continue
+        if since := run.writable_at or run.alarm_until or (run.surveyed_at if found_quorum(run) else ""):
+            # A member that an action left in an unknown state may have taken the quorum with it.
+            doubts = (one.at for one in run.states if one.state == "unknown" and one.at > since)
+            until = min(doubts, default=run.last)
+            pauses = [(began, ended) for began, ended in _pauses(run) if since <= began and ended <= until]
+            periods += [(began, ended, "paused") for began, ended in pauses]
+            edges = [since, *(edge for gap in sorted([*run.relapses, *pauses]) for edge in gap), until]
+            periods += [(began, ended, "writable") for began, ended in zip(edges[::2], edges[1::2], strict=True)]
+    return [_bar(axis, kind, STATES[kind], began, ended) for began, ended, kind in sorted(periods)]
+
+
+def _pauses(run: RunOutline) -> Iterator[tuple[str, str]]:
+    """Yield the restarts during which the other members were too few for a quorum."""
+    states: dict[str, str] = {}
+    for index, change in enumerate(run.states):
+        # With faulty certificates, members vote although they cannot be queried.
+        voting = ("serving", "started", "not-serving") if states.get(change.host) == "not-serving" else ("serving",)
+        states[change.host] = change.state
+        if change.state == "restarting" and sum(state in voting for state in states.values()) < 2:
+            yield change.at, next((one.at for one in run.states[index + 1 :] if one.host == change.host), run.last)
+
+
+def _lane(axis: Axis, name: str, role: str, states: Iterable[Bar], actions: list[Action]) -> Lane:
+    bars = tuple(states)
+    inside = tuple(
+        Label(bar.left, bar.text, size, bar.left, bar.kind)
+        for size in WIDTHS
+        for bar in bars
+        if _width(bar.text, size) <= bar.width
+    )
+    marks = tuple(_bar(axis, one.outcome, _describe(one, name), one.began, one.ended) for one in actions)
+    order = list(MEANINGS)
+    named = sorted(
+        (-1 if one.outcome != "passed" else order.index(function_of(one.step)), mark.left, _short(one), one.outcome)
+        for one, mark in zip(actions, marks, strict=True)
+        if one.outcome != "passed" or function_of(one.step) in MEANINGS
+    )
+    labels = tuple(label for size in WIDTHS for label in _place([one[1:] for one in named], size))
+    return Lane(name, role, bars, inside, marks, labels)
+
+
+def _describe(action: Action, lane: str) -> str:
+    host = "" if action.host == lane else f", {action.host}"
+    return f"{action.name}{host}" + ("" if action.outcome == "passed" else f" ({action.outcome})")
+
+
+def _short(action: Action) -> str:
+    meaning = MEANINGS.get(function_of(action.step))
+    words = [meaning.label] if meaning else []
+    return " ".join(words if action.outcome == "passed" else [*words, action.outcome])
+
+
+def _width(text: str, size: str) -> float:
+    return (len(text) * _CHARACTER + _PADDING) * 100 / WIDTHS[size]
+
+
+def _place(wanted: Iterable[tuple[float, str, str]], size: str) -> list[Label]:
+    """Place labels, given as position, text and kind. One that would overlap an earlier one is left out."""
+    placed: list[Label] = []
+    for at, text, kind in wanted:
+        width = _width(text, size)
+        left = min(at, 100 - width)
+        if all(left + width <= other.left or other.left + _width(other.text, size) <= left for other in placed):
+            placed.append(Label(left, text, size, at, kind))
+    return placed
+
+
+def _ticks(axis: Axis, size: str) -> Iterator[Label]:
+    """Yield the labels of the axis. Their `kind` is the date, for the first label of each day."""
+    moments = [datetime.fromtimestamp(time, timezone.utc) for time in axis.ticks(_width("00:00:00 ", size))]
+    wanted = ((axis.position(one.timestamp()), f"{one:%H:%M:%S}", f"{one:%Y-%m-%d}") for one in moments)
+    day = ""
+    for label in sorted(_place(wanted, size), key=lambda label: label.at):
+        if label.left == label.at:
+            yield Label(label.left, label.text, size, label.at, "" if label.kind == day else label.kind)
+            day = label.kind
