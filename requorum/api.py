@@ -57,6 +57,7 @@ from requorum.diagnosis.restore.preflight import check_restorable
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
 from requorum.engine import paths
+from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.engine.backups.early_snapshot import EarlySnapshot
 from requorum.engine.backups.fetch import (
     check_fetch_space,
@@ -66,7 +67,6 @@ from requorum.engine.backups.fetch import (
     temporary_space_notes,
 )
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
-from requorum.engine.backups.store import inspect_newest_backup
 from requorum.engine.comparisons.snapshot import compare_with_snapshot
 from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
 from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor

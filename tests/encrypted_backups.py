@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.backup_dir import ENCRYPTED, MANIFEST, SavedFile, read_backup
-from requorum.engine.backups.decryption import ZSTD
+from requorum.backups.decryption import ZSTD
+from requorum.backups.format import ENCRYPTED, MANIFEST, SavedFile, read_backup
 
 
 def new_key(path: Path) -> str:

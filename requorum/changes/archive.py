@@ -14,7 +14,7 @@ import zlib
 from pathlib import Path, PurePosixPath
 from typing import IO, BinaryIO, cast
 
-from requorum.audit.backup_dir import sha256_of
+from requorum.backups.format import sha256_of
 from requorum.changes.backup import SUMS
 from requorum.remote.atomic_file import start_writing_out
 

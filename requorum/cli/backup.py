@@ -79,13 +79,13 @@ def run(args: argparse.Namespace) -> int:
 def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document) -> int:
     from requorum.audit.journal.file import JournalError
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.engine.backups.decryption import IdentityError
-    from requorum.engine.backups.encryption import parse_recipients
-    from requorum.engine.backups.store import backups_location
+    from requorum.backups.decryption import IdentityError
+    from requorum.backups.encryption import parse_recipients
+    from requorum.engine.backups.catalog import backups_location
     from requorum.engine.backups.take import NoBackupError, take_backup
-    from requorum.engine.lock import LockedError
     from requorum.plugin import signals
     from requorum.remote import LocalDiskFullError
+    from requorum.remote.control_lock import LockedError
 
     location = args.to.absolute() if isinstance(args.to, Path) else args.to or backups_location(inventory)
     signals.install_handlers()

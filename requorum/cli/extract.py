@@ -13,7 +13,7 @@ from requorum.cli.parser import Subparsers
 from requorum.parsing.identity import parse_identity_paths
 
 if TYPE_CHECKING:
-    from requorum.audit.backup_dir import Backup
+    from requorum.backups.format import Backup
 
 _DETAILS = """\
 Write one file of a backup to standard output, after decrypting it and
@@ -46,9 +46,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Write the file, and return the exit code."""
-    from requorum.engine.backups.store import open_folder
-    from requorum.engine.snapshots.file import SnapshotError
-    from requorum.engine.snapshots.stored import load_backup, reading
+    from requorum.backups.plain_copy import load_backup, reading
+    from requorum.backups.snapshot_file import SnapshotError
+    from requorum.engine.backups.catalog import open_folder
     from requorum.parsing.location import parse_location
     from requorum.remote import LocalDiskFullError
 
@@ -72,9 +72,9 @@ def run(args: argparse.Namespace) -> int:
 def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, ...]) -> int:
     import tarfile
 
-    from requorum.audit.backup_dir import ENCRYPTED, SavedFile, config_archive
+    from requorum.backups.format import ENCRYPTED, SavedFile, config_archive
+    from requorum.backups.plain_copy import copy_from_backup
     from requorum.engine.backups.configuration import write_for_host
-    from requorum.engine.snapshots.stored import copy_from_backup
     from requorum.remote import temp_directory
 
     name = config_archive(args.config) if args.file is None else args.file.removesuffix(ENCRYPTED)

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum import bundle, progress
+from requorum.backups.snapshot_file import read_local
 from requorum.changes import Change
 from requorum.changes.wal import Append, RemoveKeys, VerifyOnCopy
 from requorum.diagnosis.patroni import cannot_remove, check_election
@@ -17,7 +18,6 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.run import Run
-from requorum.engine.snapshots.file import read_local
 from requorum.engine.survey import wal_cache
 from requorum.engine.survey.describe import has_restore_started
 from requorum.engine.survey.member_data import SEGMENTS, compute_expected_state, fetched_store

@@ -34,7 +34,6 @@ from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.comparisons.members import compare_members
-from requorum.engine.lock import Lock, LockedError
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
@@ -50,6 +49,7 @@ from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote
 from requorum.remote import lock as hostlock
+from requorum.remote.control_lock import Lock, LockedError
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal

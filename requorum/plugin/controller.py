@@ -18,7 +18,6 @@ from requorum.audit.text import visible
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.lock import LockedError
 from requorum.engine.run import Run, new_run
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
@@ -50,6 +49,7 @@ from requorum.procedures.registry import Procedures
 from requorum.procedures.restore import RESTORE_OPTION, REVISION_OPTION
 from requorum.remote import RemoteError
 from requorum.remote import lock as hostlock
+from requorum.remote.control_lock import LockedError
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController

@@ -8,11 +8,11 @@ from dataclasses import replace
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, cast
 
-from requorum.audit.backup_dir import MANIFEST
 from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
+from requorum.backups.format import MANIFEST
 from requorum.diagnosis.restore.found_snapshots import describe_found, with_advice, without_call_for_snapshot
 from requorum.diagnosis.restore.preflight import bump_for_restore
 from requorum.diagnosis.restore.records import without_markers

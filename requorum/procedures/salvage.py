@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from requorum import bundle
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.restore import rules, salvage
 from requorum.diagnosis.restore.records import RestoredCluster, find_restored_cluster
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.members import classify
 from requorum.engine.run import Run
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.problems import Problem
 from requorum.procedures.base import Item

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.lock import Lock
+from requorum.remote.control_lock import Lock
 from tests.plugin.command_line import CHECKS, RUNBOOK, run
 
 READ_ONLY = [(CHECKS,), (CHECKS, "-n2"), (RUNBOOK, "--plan"), (RUNBOOK, "--preconditions"), (RUNBOOK, "--collect-only")]

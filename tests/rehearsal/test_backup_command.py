@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, wait
-from requorum.audit.backup_dir import Backup, list_backups
+from requorum.backups.format import Backup, list_backups
 from requorum.inventory import load
 from tests.rehearsal.runbook_runs import PROJECT, assert_outcome, environment, run, written
 from tests.rehearsal.test_hazards_users import PASSWORD, enable_auth, with_auth

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from lab import checksums
-from requorum.engine.backups.stores.s3_client import S3Client
+from requorum.backups.stores.s3_client import S3Client
 from requorum.parsing.location import S3Url, parse_location
 from tests.encrypted_backups import new_key
 from tests.rehearsal.conftest import Labs

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.backups.stores.s3_client import S3Client
+from requorum.backups.stores.s3_client import S3Client
 from requorum.parsing.location import S3Url
 from tests.unit.engine.snapshots.test_source import GOOD, PACKERS, TAKEN, accepted, backup, refused
 

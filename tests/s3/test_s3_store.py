@@ -11,27 +11,27 @@ from datetime import timedelta
 
 import pytest
 
-from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, Backup, Manifest
-from requorum.engine.backups.store import open_backup, open_backups, open_folder, prune
-from requorum.engine.backups.stores import s3
-from requorum.engine.backups.stores.base import StoreError
-from requorum.engine.backups.stores.s3_client import S3Client
-from requorum.engine.lock import LockedError
-from requorum.engine.snapshots.file import SnapshotError
+from requorum.backups.format import MANIFEST, SNAPSHOT, Backup, Manifest
+from requorum.backups.plain_copy import copy_from_backup
+from requorum.backups.snapshot_file import SnapshotError
+from requorum.backups.stores import s3
+from requorum.backups.stores.base import StoreError
+from requorum.backups.stores.s3_client import S3Client
+from requorum.engine.backups.catalog import open_backup, open_backups, open_folder, prune
 from requorum.engine.snapshots.search import search_bucket
-from requorum.engine.snapshots.stored import copy_from_backup
 from requorum.parsing.location import S3Url
-from tests.unit.engine.backups.test_store import codes, inventory
+from requorum.remote.control_lock import LockedError
+from tests.unit.engine.backups.test_catalog import codes, inventory
 from tests.unit.engine.backups.test_take import World, world
 
 __all__ = ["world"]
 
 UPLOADER = """
 import sys
-from requorum.engine.backups.store import open_backups
-from requorum.engine.snapshots.file import SnapshotError
+from requorum.engine.backups.catalog import open_backups
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine.snapshots.search import search_bucket
-from requorum.engine.snapshots.stored import copy_from_backup
+from requorum.backups.plain_copy import copy_from_backup
 from requorum.parsing.location import parse_location
 with open_backups(parse_location(sys.argv[1]), "prod").begin() as new:
     with new.create("a-config.tar.gz") as file:

@@ -15,10 +15,10 @@ from typing import Any, cast
 
 import pytest
 
+from requorum.backups.key_store import KeyValue
+from requorum.backups.snapshot_file import SnapshotError, open_store, read_file
 from requorum.changes.replay import DIRECTORY, RESULT
 from requorum.engine.replay.sandbox import replay
-from requorum.engine.snapshots.file import SnapshotError, open_store, read_file
-from requorum.engine.snapshots.store import KeyValue
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta

@@ -12,9 +12,9 @@ from typing import Any, cast
 
 import pytest
 
+from requorum.backups.snapshot_file import read_file
 from requorum.changes.snapshot_trial import NOT_RESTORED, trial_script
 from requorum.engine.comparisons.snapshot import Findings, compare_members
-from requorum.engine.snapshots.file import read_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities
 from requorum.facts.state import key_pages

@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from pathlib import Path
 
-from requorum.audit import backup_dir
 from requorum.audit.integrity import seal as seals
 from requorum.audit.integrity.seal import ALLURE, DIRECTORY, JOURNAL, REPORT, SIGNATURE, SUMMARY, Seal
 from requorum.audit.integrity.sign import SigningError, allowed_principal, signed_by
 from requorum.audit.journal.file import SEAL, START, Journal, VerificationError
 from requorum.audit.journal.records import ATTACHMENTS, INVENTORY_COPY, Attached, BackupVerified, Ended, Run
 from requorum.audit.times import parse_time
+from requorum.backups import format as backup_dir
 
 _READ_LIMIT = 256 << 20
 _HASH = re.compile(rb"\b[0-9a-f]{64}\b")

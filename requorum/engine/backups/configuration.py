@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import IO
 
 from requorum import invocation
-from requorum.audit.backup_dir import Backup, config_archive
+from requorum.backups.format import Backup, config_archive
 from requorum.changes.backup import OTHER_FILES, SUMS
 from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.inventory.model import EtcdHost, Inventory

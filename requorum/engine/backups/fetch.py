@@ -19,10 +19,10 @@ from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import cast
 
-from requorum.audit.backup_dir import SavedFile
 from requorum.audit.journal.file import Journal, JournalError, Tail
 from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
 from requorum.audit.text import size
+from requorum.backups.format import SavedFile
 from requorum.changes.archive import find_fault
 from requorum.changes.backup import SUMS
 from requorum.changes.base import ChangeFailedError, Shell

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from requorum.audit.backup_dir import SNAPSHOT, Backup, PastBump
-from requorum.engine.snapshots.file import SnapshotError, open_store, read_file
-from requorum.engine.snapshots.store import KeyValue
+from requorum.backups.format import SNAPSHOT, Backup, PastBump
+from requorum.backups.key_store import KeyValue
+from requorum.backups.snapshot_file import SnapshotError, open_store, read_file
 from requorum.facts.marker import Marker, Restore
 
 

@@ -15,21 +15,21 @@ from datetime import datetime
 from pathlib import Path, PurePosixPath
 from shlex import quote
 
-from requorum.audit import backup_dir
-from requorum.audit.backup_dir import Backup, Manifest, SavedFile
 from requorum.audit.journal.file import Journal
 from requorum.audit.text import size
+from requorum.backups import format as backup_dir
+from requorum.backups.format import Backup, Manifest, SavedFile
+from requorum.backups.staging import Staging
+from requorum.backups.stores.base import StoreError
 from requorum.changes import Change
 from requorum.changes.backup import SUMS, SaveSnapshot
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis import backup_source
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
+from requorum.engine.backups.catalog import Pruned, open_backups, prune
 from requorum.engine.backups.hosts import open_remotes, survey_hosts, workspace
 from requorum.engine.backups.lineage import find_bumps, find_predecessors
-from requorum.engine.backups.staging import Staging
-from requorum.engine.backups.store import Pruned, open_backups, prune
-from requorum.engine.backups.stores.base import StoreError
 from requorum.engine.backups.verification import read_saved_snapshot, verify_v2
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError

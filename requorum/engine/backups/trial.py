@@ -14,11 +14,11 @@ from pathlib import PurePosixPath
 from shlex import quote
 
 from requorum.audit.text import size
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.backup_source import healthy_voters
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.restore.versions import check_not_newer, check_restore_tool
 from requorum.engine.backups.hosts import open_remotes, survey_hosts, workspace
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.engine.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs, start_in_sandbox
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts

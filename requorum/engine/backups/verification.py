@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.audit.backup_dir import (
+from requorum.audit.integrity.verify import Status
+from requorum.backups.format import (
     MANIFEST,
     SNAPSHOT,
     Backup,
@@ -20,13 +21,12 @@ from requorum.audit.backup_dir import (
     SavedFile,
     sha256_of,
 )
-from requorum.audit.integrity.verify import Status
+from requorum.backups.plain_copy import copy_from_backup
+from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.backups.stores.base import StoreError
 from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
-from requorum.engine.backups.store import open_backup
-from requorum.engine.backups.stores.base import StoreError
+from requorum.engine.backups.catalog import open_backup
 from requorum.engine.backups.trial import try_restore
-from requorum.engine.snapshots.file import SnapshotError, read_file
-from requorum.engine.snapshots.stored import copy_from_backup
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError

@@ -15,9 +15,9 @@ from functools import cached_property
 from itertools import islice, pairwise
 
 from requorum import progress
+from requorum.backups.key_store import KeyValue, SnapshotStore
 from requorum.changes.backup import DIGEST
 from requorum.engine.comparisons.hashes import COMPACTED
-from requorum.engine.snapshots.store import KeyValue, SnapshotStore
 from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
 from requorum.facts.shell import CTL
 from requorum.facts.state import key_pages

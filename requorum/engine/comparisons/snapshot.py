@@ -10,10 +10,10 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from requorum import progress
+from requorum.backups.key_store import with_bump_record
+from requorum.backups.snapshot_file import SnapshotError, open_store
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.snapshots.file import SnapshotError, open_store
-from requorum.engine.snapshots.store import with_bump_record
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.state.api import hash_command, parse_hash
 from requorum.problems import Problem

@@ -22,7 +22,6 @@ from requorum.diagnosis.verdict.unreachable import Survey, likely_urls
 from requorum.engine.comparisons.hashes import COMPACTED, DatabaseFile, has_same_hash, page_bounds, require_revision
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.lock import LockedError
 from requorum.engine.run import Run
 from requorum.engine.survey.member_data import fetched_store
 from requorum.engine.survey.surveyor import (
@@ -42,6 +41,7 @@ from requorum.inventory import EtcdHost
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.connection import connect
+from requorum.remote.control_lock import LockedError
 from requorum.remote.endpoint import resolve
 
 Seen = TypeVar("Seen")

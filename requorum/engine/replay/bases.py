@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
+from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot
 from requorum.engine.replay.wals import unfetched
-from requorum.engine.snapshots.file import SnapshotError, read_file, read_local
 from requorum.engine.snapshots.search import search_backups, search_bucket, search_host
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.survey.member_data import fetch_database

@@ -7,9 +7,9 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.restore.records import find_restored_cluster
 from requorum.engine.replay.sources import Reach, Sources
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import Surveyor

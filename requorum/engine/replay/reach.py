@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from requorum import progress
+from requorum.backups.snapshot_file import FileImage, unreadable
 from requorum.engine.replay.bases import Base, Bases
 from requorum.engine.replay.wals import Wal, Wals
-from requorum.engine.snapshots.file import FileImage, unreadable
 from requorum.etcd.storage.ancestry import has_bumped_request, is_bumped, is_produced_by
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.timeline import Timeline, read_timeline

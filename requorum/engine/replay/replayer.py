@@ -12,12 +12,12 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from requorum import invocation
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.bump import uses_kubernetes
 from requorum.diagnosis.wording import command, lines
 from requorum.engine.replay.sandbox import replay
 from requorum.engine.replay.sources import Replay, Sources
 from requorum.engine.run import Run
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Replayed, Snapshot, upload_path
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder

@@ -17,11 +17,11 @@ from typing import BinaryIO
 
 from requorum import progress
 from requorum.audit.text import size
+from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
 from requorum.changes import sandbox
 from requorum.changes.replay import DIRECTORY, RESULT, capacity_script, cleanup_script, replay_script
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.restore.versions import check_versions
-from requorum.engine.snapshots.file import SnapshotError, read_file, read_local
 from requorum.engine.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db

@@ -13,12 +13,12 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.wording import lines
 from requorum.engine.replay import findings
 from requorum.engine.replay.bases import Base, Bases
 from requorum.engine.replay.reach import Linker, Reach, may_continue, shares_members
 from requorum.engine.replay.wals import ClusterLog, Wals
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import PurePosixPath
 
-from requorum.engine.snapshots.file import SnapshotError
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine.survey import wal_cache
 from requorum.etcd.storage.ancestry import has_writes
 from requorum.etcd.storage.backend import read_db

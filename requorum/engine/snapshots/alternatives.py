@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum import invocation
-from requorum.audit.backup_dir import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.backups.format import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, describe_snapshot, list_snapshots
 from requorum.diagnosis.wording import command, lines
 from requorum.engine.snapshots.search import search_backups, search_bucket, search_control_node, search_host

@@ -5,8 +5,8 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
+from requorum.backups.snapshot_file import read_local
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
-from requorum.engine.snapshots.file import read_local
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore

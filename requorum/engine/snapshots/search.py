@@ -16,13 +16,13 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
-from requorum.audit.backup_dir import DEFAULT_DIRECTORY, MANIFEST, SNAPSHOT, Backup, list_backups
+from requorum.backups.format import DEFAULT_DIRECTORY, MANIFEST, SNAPSHOT, Backup, list_backups
+from requorum.backups.snapshot_file import SnapshotError, read_local
+from requorum.backups.stores.base import StoreError
+from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, needs_snapshot, with_snapshots
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.backups.store import backups_location, open_backups
-from requorum.engine.backups.stores.base import StoreError
-from requorum.engine.snapshots.file import SnapshotError, read_local
-from requorum.engine.snapshots.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
+from requorum.engine.backups.catalog import backups_location, open_backups
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.state import snapshot_files

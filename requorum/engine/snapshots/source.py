@@ -13,10 +13,12 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.audit.backup_dir import ENCRYPTED, MANIFEST, SNAPSHOT, Backup, BackupError, LocalFolder, read_backup
+from requorum.backups.format import ENCRYPTED, MANIFEST, SNAPSHOT, Backup, BackupError, LocalFolder, read_backup
+from requorum.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
+from requorum.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.backups.unpack import is_archive, read_any, read_archive, read_newest
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, list_snapshots
-from requorum.engine.backups.store import open_backups, open_folder
-from requorum.engine.snapshots.file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.engine.backups.catalog import open_backups, open_folder
 from requorum.engine.snapshots.search import (
     describe_backup,
     find_skipped,
@@ -24,8 +26,6 @@ from requorum.engine.snapshots.search import (
     search_host,
     search_runs,
 )
-from requorum.engine.snapshots.stored import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
-from requorum.engine.snapshots.unpack import is_archive, read_any, read_archive, read_newest
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.inventory.problem import printable
 from requorum.parsing.location import S3Url, is_url, parse_location

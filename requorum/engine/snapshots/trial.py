@@ -16,6 +16,7 @@ from pathlib import PurePosixPath
 from shlex import quote
 
 from requorum.audit.text import size
+from requorum.backups.snapshot_file import SnapshotError, unreadable
 from requorum.changes import sandbox
 from requorum.changes.backup import DIGEST
 from requorum.changes.snapshot_trial import trial_script
@@ -24,7 +25,6 @@ from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.restore.versions import check_not_newer, check_restore_tool
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.engine.snapshots.file import SnapshotError, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.deployment.runtime import TOOLS
 from requorum.facts.host import HostFacts

@@ -11,7 +11,7 @@ from cryptography import x509
 
 from requorum.diagnosis.preflight.capacity import quota_bytes
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.backups.store import backups_location, open_backups
+from requorum.engine.backups.catalog import backups_location, open_backups
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 

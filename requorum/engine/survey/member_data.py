@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum.engine.snapshots.file import FileImage
-from requorum.engine.snapshots.store import SnapshotStore
+from requorum.backups.key_store import SnapshotStore
+from requorum.backups.snapshot_file import FileImage
 from requorum.engine.survey import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db

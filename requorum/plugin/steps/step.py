@@ -11,9 +11,9 @@ from typing import NoReturn, TypeVar, cast
 
 import pytest
 
-from requorum.audit.backup_dir import sha256_of
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
+from requorum.backups.format import sha256_of
 from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError

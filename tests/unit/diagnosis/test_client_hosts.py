@@ -19,7 +19,6 @@ from requorum.diagnosis.preflight.hosts import not_root
 from requorum.diagnosis.rollback import member_lines, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.lock import LockedError
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_host
 from requorum.engine.survey.surveyor import ClientHostSurveyor
@@ -40,6 +39,7 @@ from requorum.platforms.openshift.fixture import Masters as MastersFixture
 from requorum.platforms.registry import platforms_for
 from requorum.plugin.controller import refuse_if_locked
 from requorum.remote import Output
+from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (
     emptied,

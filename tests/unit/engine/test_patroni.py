@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from requorum.backups.key_store import KeyIndex
 from requorum.decisions import Decisions
 from requorum.diagnosis.patroni import check_election
 from requorum.diagnosis.verdict.survivor import candidates
 from requorum.engine import patroni
 from requorum.engine.run import Run
-from requorum.engine.snapshots.store import KeyIndex
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.etcd.storage.protobuf import encode, encode_field

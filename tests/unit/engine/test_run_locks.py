@@ -12,7 +12,6 @@ from requorum.audit.journal.records import ChangeEnded, ChangeResult, VerdictGiv
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.lock import LockedError
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import PATH, marker_test
@@ -20,6 +19,7 @@ from requorum.platforms.registry import platforms_for
 from requorum.plugin.controller import refuse_if_locked
 from requorum.problems import Problem
 from requorum.procedures import inspection
+from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import FREE, HostLock
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell

@@ -10,7 +10,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.engine.snapshots.file import SnapshotError
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.snapshots.trial import Upload
 from requorum.etcd.snapshot import Snapshot

@@ -17,12 +17,12 @@ from pathlib import Path
 import pytest
 
 from requorum import cli
-from requorum.audit.backup_dir import Manifest, SavedFile
 from requorum.audit.integrity import seal as seals
 from requorum.audit.integrity.verify import Status, verify
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import Noted
 from requorum.audit.report.render import write_all
+from requorum.backups.format import Manifest, SavedFile
 from requorum.engine.backups.verification import verify_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed

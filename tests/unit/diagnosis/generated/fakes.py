@@ -15,13 +15,13 @@ from zlib import crc32
 
 import pytest
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine import patroni
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.replay.replayer import Replayer
 from requorum.engine.snapshots import search
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.engine.survey import histories, surveyor, usage
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db

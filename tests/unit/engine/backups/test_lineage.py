@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.backup_dir import Backup, list_backups
-from requorum.engine.backups import store
+from requorum.backups.format import Backup, list_backups
+from requorum.backups.key_store import KeyValue
+from requorum.engine.backups import catalog as store
+from requorum.engine.backups.catalog import Pruned
 from requorum.engine.backups.lineage import find_bumps, find_predecessors, has_same_history
-from requorum.engine.backups.store import Pruned
-from requorum.engine.snapshots.store import KeyValue
 from requorum.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
-from tests.unit.engine.backups.test_store import saved
+from tests.unit.engine.backups.test_catalog import saved
 from tests.unit.facts.samples import Sample
 
 

@@ -14,13 +14,13 @@ from types import SimpleNamespace
 import pytest
 
 from requorum import cli
-from requorum.audit.backup_dir import Backup, list_backups
+from requorum.backups.encryption import encrypted_blocks
+from requorum.backups.format import Backup, list_backups
+from requorum.backups.plain_copy import copy_from_backup
+from requorum.backups.stores.directory import DirectoryStore
 from requorum.engine.backups import hosts as backup_hosts
-from requorum.engine.backups.encryption import encrypted_blocks
 from requorum.engine.backups.hosts import PREFIX, holder_script
-from requorum.engine.backups.stores.directory import DirectoryStore
 from requorum.engine.backups.trial import check_can_spare_member, check_room
-from requorum.engine.snapshots.stored import copy_from_backup
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts

@@ -9,13 +9,13 @@ from typing import cast
 
 import pytest
 
+from requorum.backups.key_store import KeyValue
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.comparisons import survivor as verify_survivor
 from requorum.engine.comparisons.survivor import compare_with_backup
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.engine.snapshots.store import KeyValue
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker

@@ -7,9 +7,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
+from requorum.backups.key_store import KeyValue
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.joins.stale_members import compare_stale_member
-from requorum.engine.snapshots.store import KeyValue
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from tests.unit.builders import conf, data, emptied, healthy, name, stopped

@@ -10,8 +10,8 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine.replay.sources import Replay, Sources
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.state.api import Api

@@ -12,7 +12,7 @@ from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.snapshots.alternatives import offer_alternative
 from requorum.etcd.storage.backend import read_image
 from requorum.procedures.restore import RestoreProcedure
-from tests.unit.engine.backups.test_store import inventory, write
+from tests.unit.engine.backups.test_catalog import inventory, write
 from tests.unit.engine.replay.fake_hosts import FakeRemote
 from tests.unit.engine.snapshots.test_search import LATER, REVISION
 from tests.unit.engine.snapshots.test_source import GOOD

@@ -8,8 +8,8 @@ from typing import cast
 
 import pytest
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine.replay.sandbox import check_capacity, check_result, replay
-from requorum.engine.snapshots.file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT, write_sandbox_log

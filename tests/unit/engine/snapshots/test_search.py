@@ -9,7 +9,7 @@ import pytest
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, list_snapshots
 from requorum.engine.snapshots import search as find_snapshots
 from requorum.etcd.storage.backend import read_image
-from tests.unit.engine.backups.test_store import FakeRemote, suggested, write
+from tests.unit.engine.backups.test_catalog import FakeRemote, suggested, write
 from tests.unit.engine.snapshots.test_source import GOOD, PACKERS
 
 REVISION = read_image(GOOD).revision

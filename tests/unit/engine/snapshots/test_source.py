@@ -22,8 +22,8 @@ from typing import cast
 
 import pytest
 
-from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, Manifest, SavedFile
-from requorum.engine.snapshots import unpack as snapshot_unpack
+from requorum.backups import unpack as snapshot_unpack
+from requorum.backups.format import MANIFEST, SNAPSHOT, Manifest, SavedFile
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image

@@ -15,7 +15,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import IO, Any
 
-from requorum.engine.backups.decryption import ZSTD, IdentityError, import_age
+from requorum.backups.decryption import ZSTD, IdentityError, import_age
 
 BLOCK = 1 << 20
 _PIPE_BYTES = BLOCK if sys.platform == "linux" else -1

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from requorum import progress
-from requorum.engine.snapshots.store import SnapshotStore
+from requorum.backups.key_store import SnapshotStore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Value, serve_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlsplit
 
 from requorum.audit.text import first_line
-from requorum.engine.backups.stores.base import StoreError
+from requorum.backups.stores.base import StoreError
 from requorum.parsing.location import S3Url
 from requorum.parsing.urls import HIDDEN
 from requorum.remote.redact import redact

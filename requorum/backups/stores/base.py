@@ -14,7 +14,7 @@ from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime, timezone
 from pathlib import Path
 
-from requorum.audit.backup_dir import Backup, Manifest, SavedFile, directory_name
+from requorum.backups.format import Backup, Manifest, SavedFile, directory_name
 from requorum.parsing.location import Location
 
 Write = Callable[[bytes], object]

@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import IO, Any
 
 from requorum import invocation, progress
-from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, Backup, BackupError, Folder, read_backup
-from requorum.engine.backups.decryption import DamagedError, IdentityError, decrypt, load_identities
-from requorum.engine.backups.stores.base import StoreError
-from requorum.engine.snapshots.file import ANOTHER_COPY, SnapshotError, unreadable
-from requorum.engine.snapshots.unpack import require_within_limit
+from requorum.backups.decryption import DamagedError, IdentityError, decrypt, load_identities
+from requorum.backups.format import MANIFEST, SNAPSHOT, Backup, BackupError, Folder, read_backup
+from requorum.backups.snapshot_file import ANOTHER_COPY, SnapshotError, unreadable
+from requorum.backups.stores.base import StoreError
+from requorum.backups.unpack import require_within_limit
 from requorum.inventory.problem import printable
 from requorum.parsing.location import Location
 from requorum.problems import Problem

@@ -19,7 +19,7 @@ from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import IO
 
-from requorum.audit.backup_dir import (
+from requorum.backups.format import (
     MANIFEST,
     PARTIAL,
     Backup,
@@ -29,11 +29,11 @@ from requorum.audit.backup_dir import (
     is_backup_name,
     read_backup,
 )
-from requorum.engine.backups.stores.base import NewBackup, Store, StoreError, Write
-from requorum.engine.backups.stores.s3_client import TRANSFER, S3Client
-from requorum.engine.backups.stores.s3_streams import Download, upload
-from requorum.engine.lock import LockedError, start_time
+from requorum.backups.stores.base import NewBackup, Store, StoreError, Write
+from requorum.backups.stores.s3_client import TRANSFER, S3Client
+from requorum.backups.stores.s3_streams import Download, upload
 from requorum.parsing.location import S3Url
+from requorum.remote.control_lock import LockedError, start_time
 
 ABANDONED_AFTER = timedelta(hours=48)
 """When another machine's unfinished backup is removed. It is twice the longest time that a transfer may take."""

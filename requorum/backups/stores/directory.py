@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from requorum.audit.backup_dir import (
+from requorum.backups.format import (
     MANIFEST,
     PARTIAL,
     Backup,
@@ -20,9 +20,9 @@ from requorum.audit.backup_dir import (
     is_backup_name,
     list_backups,
 )
-from requorum.engine.backups.stores.base import NewBackup, Store, StoreError, Write
-from requorum.engine.lock import Lock
+from requorum.backups.stores.base import NewBackup, Store, StoreError, Write
 from requorum.remote.atomic_file import atomic_file
+from requorum.remote.control_lock import Lock
 
 
 @dataclass(frozen=True)

@@ -12,15 +12,15 @@ from pathlib import Path
 import pytest
 
 from requorum.changes.service import StartEtcd, StopEtcd
-from requorum.engine.lock import Lock, LockedError
 from requorum.plugin.controller import LOCK_SECONDS
 from requorum.remote import script as wire
 from requorum.remote.client import GRACE_SECONDS
+from requorum.remote.control_lock import Lock, LockedError
 
 OWNER = """
 import sys
 from pathlib import Path
-from requorum.engine.lock import Lock
+from requorum.remote.control_lock import Lock
 held = Lock(Path(sys.argv[1])).{how}
 print("has it", flush=True)
 sys.stdin.readline()

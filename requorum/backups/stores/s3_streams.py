@@ -8,8 +8,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from requorum.engine.backups.stores.base import StoreError, Write
-from requorum.engine.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client
+from requorum.backups.stores.base import StoreError, Write
+from requorum.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client
 from requorum.parsing.location import S3Url
 
 PART_BYTES = 16 << 20

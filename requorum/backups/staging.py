@@ -10,9 +10,9 @@ from pathlib import Path
 from threading import Event
 
 from requorum import progress
-from requorum.audit.backup_dir import ENCRYPTED, Backup, Manifest
-from requorum.engine.backups.encryption import BLOCK, encrypted_blocks
-from requorum.engine.backups.stores.base import NewBackup, Writer
+from requorum.backups.encryption import BLOCK, encrypted_blocks
+from requorum.backups.format import ENCRYPTED, Backup, Manifest
+from requorum.backups.stores.base import NewBackup, Writer
 from requorum.remote import temp_directory
 
 _REASON_WITHHELD = "The output of `requorum backup` gave the reason."

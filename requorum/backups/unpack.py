@@ -22,9 +22,9 @@ from types import ModuleType
 from typing import IO, Any
 
 from requorum import progress
+from requorum.backups.decryption import ZSTD
+from requorum.backups.snapshot_file import SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.changes.backup import SUMS
-from requorum.engine.backups.decryption import ZSTD
-from requorum.engine.snapshots.file import SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError

@@ -9,20 +9,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from requorum import invocation
-from requorum.audit import backup_dir
-from requorum.audit.backup_dir import (
+from requorum.audit.text import size
+from requorum.audit.times import age
+from requorum.backups import format as backup_dir
+from requorum.backups.format import (
     MANIFEST,
     Backup,
     Folder,
     LocalFolder,
     read_backup,
 )
-from requorum.audit.text import size
-from requorum.audit.times import age
-from requorum.engine.backups.stores.base import Store, StoreError
-from requorum.engine.backups.stores.directory import DirectoryStore
-from requorum.engine.backups.stores.s3 import S3Folder, S3Store
-from requorum.engine.backups.stores.s3_client import NORMAL, QUICK, S3Client
+from requorum.backups.stores.base import Store, StoreError
+from requorum.backups.stores.directory import DirectoryStore
+from requorum.backups.stores.s3 import S3Folder, S3Store
+from requorum.backups.stores.s3_client import NORMAL, QUICK, S3Client
 from requorum.inventory import Inventory
 from requorum.parsing.location import Location
 from requorum.problems import Problem
