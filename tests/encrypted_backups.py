@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from requorum.backups.decryption import ZSTD
-from requorum.backups.format import ENCRYPTED, MANIFEST, SavedFile, read_backup
+from requorum.backups.format import SavedFile, read_backup
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST
 
 
 def new_key(path: Path) -> str:

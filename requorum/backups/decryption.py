@@ -13,7 +13,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import IO, Any
 
-from requorum.facts.state.snapshot_files import format_of
+from requorum.backups.file_types import format_of
 
 ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
 MAX_KEY_FILE_BYTES = 1 << 20

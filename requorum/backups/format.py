@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from requorum.audit.decoding import decode
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 
 KIND = "requorum-backup"
@@ -30,9 +31,6 @@ FORMAT = 1
 """Raised only if an older reader would misread the backup. Readers ignore unknown keys."""
 ENCRYPTED_FORMAT = 2
 """A reader of format 1 neither restores nor removes such a backup."""
-ENCRYPTED = ".zst.age"
-MANIFEST = "manifest.json"
-SNAPSHOT = "snapshot.db"
 V2_ARCHIVE = "v2.tar.gz"
 JOURNAL = "journal.jsonl"
 DEFAULT_DIRECTORY = Path("backups")

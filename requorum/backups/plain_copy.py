@@ -16,12 +16,13 @@ from typing import IO, Any
 
 from requorum import invocation, progress
 from requorum.backups.decryption import DamagedError, IdentityError, decrypt, load_identities
-from requorum.backups.format import MANIFEST, SNAPSHOT, Backup, BackupError, Folder, read_backup
+from requorum.backups.format import Backup, BackupError, Folder, read_backup
 from requorum.backups.snapshot_file import ANOTHER_COPY, SnapshotError, unreadable
 from requorum.backups.stores.base import StoreError
 from requorum.backups.unpack import require_within_limit
-from requorum.inventory.problem import printable
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
+from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
 
 AGE_MAGIC = b"age-encryption.org/"

@@ -11,8 +11,9 @@ from threading import Event
 
 from requorum import progress
 from requorum.backups.encryption import BLOCK, encrypted_blocks
-from requorum.backups.format import ENCRYPTED, Backup, Manifest
+from requorum.backups.format import Backup, Manifest
 from requorum.backups.stores.base import NewBackup, Writer
+from requorum.parsing.backup_names import ENCRYPTED
 from requorum.remote import temp_directory
 
 _REASON_WITHHELD = "The output of `requorum backup` gave the reason."

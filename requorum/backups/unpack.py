@@ -23,13 +23,13 @@ from typing import IO, Any
 
 from requorum import progress
 from requorum.backups.decryption import ZSTD
+from requorum.backups.file_types import DATABASE, format_of
 from requorum.backups.snapshot_file import SOURCES, SnapshotError, damaged, read_file, unreadable
-from requorum.changes.backup import SUMS
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.state.snapshot_files import DATABASE, format_of
-from requorum.inventory.problem import printable
+from requorum.parsing.backup_names import SUMS
+from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
 
 MAX_BYTES = 32 << 30

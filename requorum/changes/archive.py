@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 from typing import IO, BinaryIO, cast
 
 from requorum.backups.format import sha256_of
-from requorum.changes.backup import SUMS
+from requorum.parsing.backup_names import SUMS
 from requorum.remote.atomic_file import start_writing_out
 
 _BLOCK = 4 << 20

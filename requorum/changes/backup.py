@@ -11,10 +11,10 @@ from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment.config_files import location
 from requorum.facts.deployment.runtime import LOG, TOOL
 from requorum.facts.host import HostFacts
+from requorum.parsing.backup_names import SUMS
 from requorum.progress import seconds_for
 from requorum.remote.recording import harmless
 
-SUMS = "SHA256SUMS"
 OTHER_FILES = "other-files"
 """The subdirectory of a configuration backup for the files outside /etc/etcd."""
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import BinaryIO, Protocol, cast
 
 from requorum.changes.archive import ArchiveWriter, find_fault
-from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, ChangeFailedError, Shell, quote
+from requorum.parsing.backup_names import SUMS
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes import sandbox
-from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, quote
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.facts.state.v2_api import CTL2, DENIED
+from requorum.parsing.backup_names import SUMS
 
 COPY = "copy.keys"
 """The keys in the copy of the data directory that was made while there was no quorum."""

@@ -72,9 +72,10 @@ def run(args: argparse.Namespace) -> int:
 def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, ...]) -> int:
     import tarfile
 
-    from requorum.backups.format import ENCRYPTED, SavedFile, config_archive
+    from requorum.backups.format import SavedFile, config_archive
     from requorum.backups.plain_copy import copy_from_backup
     from requorum.engine.backups.configuration import write_for_host
+    from requorum.parsing.backup_names import ENCRYPTED
     from requorum.remote import temp_directory
 
     name = config_archive(args.config) if args.file is None else args.file.removesuffix(ENCRYPTED)

@@ -10,7 +10,7 @@ import yaml
 
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.probe import Probe
-from requorum.inventory.problem import printable
+from requorum.parsing.utf8 import printable
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 
 _MAX_ROWS = 12

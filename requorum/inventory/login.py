@@ -18,9 +18,9 @@ from requorum.inventory.address import address_fault
 from requorum.inventory.hints import SSH_FIELDS
 from requorum.inventory.model import Ssh
 from requorum.inventory.paths import read_file_path
-from requorum.inventory.problem import printable
 from requorum.inventory.ssh_config import JUMP
 from requorum.inventory.value import Value
+from requorum.parsing.utf8 import printable
 
 _PUBLIC_KEY_PREFIXES = (b"ssh-", b"ecdsa-sha2-", b"sk-", b"---- BEGIN SSH2 PUBLIC KEY")
 _MAX_KEY_BYTES = 1 << 16

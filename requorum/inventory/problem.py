@@ -9,6 +9,7 @@ from pathlib import Path
 
 from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
 from requorum.parsing.identity import AGE_SECRET
+from requorum.parsing.utf8 import printable
 
 _MAX_LENGTH = 80
 _MAX_LISTED = 3
@@ -30,11 +31,6 @@ def quoted(text: str) -> str:
     text = _without_secrets(text)
     shortened = text if len(text) <= _MAX_LENGTH else text[: _MAX_LENGTH - 1] + "…"
     return f"'{printable(shortened)}'"
-
-
-def printable(text: str) -> str:
-    """Return the text with every unprintable or control character escaped."""
-    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode("ascii") for char in text)
 
 
 def invisible_advice(text: str) -> str:

@@ -20,3 +20,8 @@ def verified_text(text: str, digest: str, path: str) -> str:
         raise ValueError(f"{path}: the content does not match its checksum. The file was edited while it was read.")
     line = text.count("\n", 0, text.index(_REPLACEMENT)) + 1
     raise ValueError(f"{path}, line {line}: expected text in UTF-8, found an invalid byte (comments must be UTF-8 too)")
+
+
+def printable(text: str) -> str:
+    """Return the text with every unprintable or control character escaped."""
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode("ascii") for char in text)

@@ -12,7 +12,6 @@ from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
-from requorum.backups.format import MANIFEST
 from requorum.diagnosis.restore.found_snapshots import describe_found, with_advice, without_call_for_snapshot
 from requorum.diagnosis.restore.preflight import bump_for_restore
 from requorum.diagnosis.restore.records import without_markers
@@ -29,6 +28,7 @@ from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.survey.describe import has_restore_started
 from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
 from requorum.facts.marker import Restore
+from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.location import is_url
 from requorum.problems import Problem
 from requorum.procedures import consequences

@@ -17,7 +17,7 @@ from requorum.audit.integrity.sign import SigningError, allowed_principal, signe
 from requorum.audit.journal.file import SEAL, START, Journal, VerificationError
 from requorum.audit.journal.records import ATTACHMENTS, INVENTORY_COPY, Attached, BackupVerified, Ended, Run
 from requorum.audit.times import parse_time
-from requorum.backups import format as backup_dir
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 
 _READ_LIMIT = 256 << 20
 _HASH = re.compile(rb"\b[0-9a-f]{64}\b")
@@ -141,8 +141,8 @@ def is_backup(directory: Path) -> bool:
     except OSError:
         return False
     is_run = not names.isdisjoint((SEAL, SUMMARY, REPORT, INVENTORY_COPY))
-    names = {name.removesuffix(backup_dir.ENCRYPTED) for name in names}
-    return not is_run and (backup_dir.MANIFEST in names or {backup_dir.SNAPSHOT, JOURNAL} <= names)
+    names = {name.removesuffix(ENCRYPTED) for name in names}
+    return not is_run and (MANIFEST in names or {SNAPSHOT, JOURNAL} <= names)
 
 
 def _is_run(directory: Path) -> bool:

@@ -19,19 +19,11 @@ from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import IO
 
-from requorum.backups.format import (
-    MANIFEST,
-    PARTIAL,
-    Backup,
-    BackupError,
-    Manifest,
-    directory_name,
-    is_backup_name,
-    read_backup,
-)
+from requorum.backups.format import PARTIAL, Backup, BackupError, Manifest, directory_name, is_backup_name, read_backup
 from requorum.backups.stores.base import NewBackup, Store, StoreError, Write
 from requorum.backups.stores.s3_client import TRANSFER, S3Client
 from requorum.backups.stores.s3_streams import Download, upload
+from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.location import S3Url
 from requorum.remote.control_lock import LockedError, start_time
 

@@ -12,18 +12,13 @@ from requorum import invocation
 from requorum.audit.text import size
 from requorum.audit.times import age
 from requorum.backups import format as backup_dir
-from requorum.backups.format import (
-    MANIFEST,
-    Backup,
-    Folder,
-    LocalFolder,
-    read_backup,
-)
+from requorum.backups.format import Backup, Folder, LocalFolder, read_backup
 from requorum.backups.stores.base import Store, StoreError
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.backups.stores.s3 import S3Folder, S3Store
 from requorum.backups.stores.s3_client import NORMAL, QUICK, S3Client
 from requorum.inventory import Inventory
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 
@@ -186,7 +181,7 @@ def _inspect(inventory: Inventory, parent: Location) -> tuple[list[Problem], lis
     if limit and seconds < -CLOCK_SLACK:
         summary = f"{newest.location} is dated {age(-seconds)} in the future, so its age is unknown."
         problems.append(Problem("backup-too-old", "", summary, "Correct the clock, and rename that backup."))
-    contents = f"revision {manifest.revision}, {size(manifest.contents[backup_dir.SNAPSHOT].size)}"
+    contents = f"revision {manifest.revision}, {size(manifest.contents[SNAPSHOT].size)}"
     notes = [f"The newest backup is {age(max(0, seconds))} old: {newest.location} ({contents})."]
     if not newest.is_local:
         notes.append("Only the sizes of its files were checked. `requorum verify` also checks their hashes.")

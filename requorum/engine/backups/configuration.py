@@ -13,10 +13,11 @@ from typing import IO
 
 from requorum import invocation
 from requorum.backups.format import Backup, config_archive
-from requorum.changes.backup import OTHER_FILES, SUMS
+from requorum.changes.backup import OTHER_FILES
 from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT
 from requorum.inventory.model import EtcdHost, Inventory
 from requorum.operations.backup import CONFIGURATION
+from requorum.parsing.backup_names import SUMS
 from requorum.remote.endpoint import resolve
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}

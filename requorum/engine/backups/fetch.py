@@ -24,7 +24,6 @@ from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPend
 from requorum.audit.text import size
 from requorum.backups.format import SavedFile
 from requorum.changes.archive import find_fault
-from requorum.changes.backup import SUMS
 from requorum.changes.base import ChangeFailedError, Shell
 from requorum.changes.executor import Executor
 from requorum.changes.fetch import Downloads, FetchCancelledError, FetchTree
@@ -33,6 +32,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.operations.backup import BackupPaths, Copy, data_copies
+from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem
 from requorum.remote import CommandEnded, Remote, RemoteError, harmless
 

@@ -6,11 +6,11 @@ import re
 import shlex
 from pathlib import PurePosixPath
 
-from requorum.changes.backup import SUMS
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
 from requorum.engine.survey.member_data import fetched_store
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.errors import DataError
+from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem
 from requorum.remote import harmless
 

@@ -22,7 +22,7 @@ from requorum.backups.format import Backup, Manifest, SavedFile
 from requorum.backups.staging import Staging
 from requorum.backups.stores.base import StoreError
 from requorum.changes import Change
-from requorum.changes.backup import SUMS, SaveSnapshot
+from requorum.changes.backup import SaveSnapshot
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis import backup_source
 from requorum.diagnosis.preflight import authentication
@@ -39,6 +39,7 @@ from requorum.facts.state.api import denial_in
 from requorum.facts.state.v2_api import CTL2
 from requorum.inventory import Inventory
 from requorum.operations import backup as operations
+from requorum.parsing.backup_names import SNAPSHOT, SUMS
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, Result, harmless
@@ -154,7 +155,7 @@ class _Job:
             missing=dict(sorted(self._missing.items())),
             v2_keys=v2_keys,
             v2_error=v2_error,
-            predecessors=find_predecessors(cluster_id, self._part / backup_dir.SNAPSHOT, restores, earlier),
+            predecessors=find_predecessors(cluster_id, self._part / SNAPSHOT, restores, earlier),
             bumps=find_bumps(restores, earlier),
             consistent_index=snapshot.consistent_index,
             member_ids=tuple(f"{one:x}" for one in sorted(snapshot.member_ids)),
@@ -223,7 +224,7 @@ class _Job:
             try:
                 snapshot = self._fetch_snapshot(facts)
             except (ChangeStoppedError, RemoteError, DataError) as error:
-                self._discard(backup_dir.SNAPSHOT)
+                self._discard(SNAPSHOT)
                 if denial := denial_in(str(error)):
                     problems.append(authentication.denial(facts, self._inventory.etcd.auth, denial))
                 else:
@@ -237,7 +238,7 @@ class _Job:
         raise NoBackupError(problems, is_refusal=False)
 
     def _fetch_snapshot(self, facts: HostFacts) -> Snapshot:
-        remote, local = self._remotes[facts.name], self._part / backup_dir.SNAPSHOT
+        remote, local = self._remotes[facts.name], self._part / SNAPSHOT
         directory = self._paths(facts.name).snapshot("before", facts)  # where `back_up_v2` expects it
         expected = database_bytes(facts)
         self._apply([SaveSnapshot(facts.name, str(directory), size=expected)])

@@ -12,15 +12,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from requorum.audit.integrity.verify import Status
-from requorum.backups.format import (
-    MANIFEST,
-    SNAPSHOT,
-    Backup,
-    BackupError,
-    DamagedManifestError,
-    SavedFile,
-    sha256_of,
-)
+from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError, read_file
 from requorum.backups.stores.base import StoreError
@@ -31,6 +23,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
 from requorum.inventory import Inventory
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, temp_directory

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot
 from requorum.engine.replay.wals import unfetched
@@ -23,7 +24,6 @@ from requorum.etcd.storage.backend import read_db, read_record
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.facts.host import HostFacts
 from requorum.facts.state.database import read_database
-from requorum.facts.state.snapshot_files import BLOCK, CHECKSUM_BYTES
 from requorum.inventory import Inventory
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 

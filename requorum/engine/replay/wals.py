@@ -21,7 +21,7 @@ from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.facts.host import HostFacts
 from requorum.facts.state import wal_files
 from requorum.facts.state.database import read_database
-from requorum.inventory.problem import printable
+from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless
 

@@ -10,12 +10,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum import invocation
-from requorum.backups.format import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, describe_snapshot, list_snapshots
 from requorum.diagnosis.wording import command, lines
 from requorum.engine.snapshots.search import search_backups, search_bucket, search_control_node, search_host
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.inventory import Inventory
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.location import is_url, parse_location
 from requorum.remote import LocalDiskFullError, Remote
 

@@ -16,7 +16,8 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
-from requorum.backups.format import DEFAULT_DIRECTORY, MANIFEST, SNAPSHOT, Backup, list_backups
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, MAGIC_BYTES, format_of
+from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
 from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.backups.stores.base import StoreError
 from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
@@ -27,17 +28,9 @@ from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.state import snapshot_files
 from requorum.facts.state.database import read_database
-from requorum.facts.state.snapshot_files import (
-    BLOCK,
-    CHECKSUM_BYTES,
-    DATABASE,
-    IGNORED,
-    MAGIC_BYTES,
-    NEWEST,
-    SnapshotFile,
-    format_of,
-)
+from requorum.facts.state.snapshot_files import IGNORED, NEWEST, SnapshotFile
 from requorum.inventory import Inventory
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
 

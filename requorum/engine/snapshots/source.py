@@ -13,7 +13,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.backups.format import ENCRYPTED, MANIFEST, SNAPSHOT, Backup, BackupError, LocalFolder, read_backup
+from requorum.backups.format import Backup, BackupError, LocalFolder, read_backup
 from requorum.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
 from requorum.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.backups.unpack import is_archive, read_any, read_archive, read_newest
@@ -27,8 +27,9 @@ from requorum.engine.snapshots.search import (
     search_runs,
 )
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
-from requorum.inventory.problem import printable
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url, is_url, parse_location
+from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.remote.watch import STALL_SECONDS, watch_read

@@ -7,23 +7,9 @@ import re
 import shlex
 from dataclasses import dataclass
 
+from requorum.backups.file_types import DATABASE, FORMATS, MAGIC_BYTES
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 
-DATABASE = "bbolt"
-_FORMATS = (
-    (DATABASE, 16, bytes.fromhex("edda0ced")),
-    ("zip", 0, b"PK\x03\x04"),
-    ("gzip", 0, b"\x1f\x8b"),
-    ("xz", 0, b"\xfd7zXZ\0"),
-    ("bzip2", 0, b"BZh"),
-    ("zstd", 0, bytes.fromhex("28b52ffd")),
-    ("zstd", 0, bytes.fromhex("502a4d18")),  # pzstd begins with a skippable frame
-    ("tar", 257, b"ustar"),
-)
-"""Each format, with the offset and the value of its magic number."""
-MAGIC_BYTES = max(at + len(magic) for _, at, magic in _FORMATS)
-CHECKSUM_BYTES, BLOCK = 32, 512
-"""A database is a whole number of blocks. `snapshot save` appends a checksum."""
 NEWEST = 200
 """How many of the most recently modified files are opened."""
 IGNORED = (
@@ -45,11 +31,6 @@ class SnapshotFile:
     age: float
     """The seconds since it was modified, by the clock of its machine."""
     is_packed: bool
-
-
-def format_of(head: bytes) -> str:
-    """Return the format of a file that begins with these bytes; empty if it cannot contain a snapshot."""
-    return next((name for name, at, magic in _FORMATS if head.startswith(magic, at)), "")
 
 
 def is_named_like_snapshot(path: str, known: str) -> bool:
@@ -75,7 +56,7 @@ def command(directory: str, depth: int) -> str:
     """Return the command whose output `parse` reads. Snapshots are recognized by content, since their names vary."""
     tests = "\n    el".join(
         f'if [ "${{head:{2 * at}:{2 * len(magic)}}}" = {magic.hex()} ]; then format={name}'
-        for name, at, magic in _FORMATS
+        for name, at, magic in FORMATS
     )
     return f"""#: search for snapshots
 now=$(date +%s)

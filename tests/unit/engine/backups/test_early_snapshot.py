@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.backup import SUMS, SaveSnapshot, SaveSnapshotAlongside
+from requorum.changes.backup import SaveSnapshot, SaveSnapshotAlongside
 from requorum.engine.backups import early_snapshot
 from requorum.engine.backups.early_snapshot import is_order_free, is_worthwhile
+from requorum.parsing.backup_names import SUMS
 from requorum.remote import RemoteError
 from tests.unit.builders import facts
 from tests.unit.local_shell import LocalShell, Said, stand_in

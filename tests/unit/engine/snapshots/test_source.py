@@ -23,11 +23,12 @@ from typing import cast
 import pytest
 
 from requorum.backups import unpack as snapshot_unpack
-from requorum.backups.format import MANIFEST, SNAPSHOT, Manifest, SavedFile
+from requorum.backups.format import Manifest, SavedFile
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.problems import Problem
 from requorum.remote import Remote
 from tests.stored_keys import keys_at
