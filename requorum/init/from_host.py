@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from requorum.facts.deployment.offline import advise_talos
 from requorum.facts.pki.certificates import is_address
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import MemberListError
@@ -16,6 +17,7 @@ from requorum.init.members import Membership, Peer, find_members, read_facts, un
 from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.parsing.urls import THIS_MACHINE
+from requorum.remote import UnreachableError
 from requorum.remote.prepare import prepare_logins
 
 _AddressOf = Callable[[Peer], str]
@@ -26,7 +28,9 @@ def draft_from_host(given: DraftHost, unit: str = "") -> tuple[Draft, dict[str, 
     prepare_logins([given])
     first = probe(given, seconds=2 * PROBE_SECONDS)
     if first.error is not None:
-        raise unreadable_error(first.error)
+        error = unreadable_error(first.error)
+        has_no_ssh = type(first.error) is UnreachableError and not first.error.jump
+        raise MemberListError(*error.args, advise_talos(given.address)) if has_no_ssh else error
     draft = draft_from_members(find_members(read_facts(first.host, unit)), first.host)
     probes = probe_all(draft.etcd)
     source = next(host for host in draft.etcd if host.address == given.address)

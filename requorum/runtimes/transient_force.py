@@ -19,6 +19,7 @@ from requorum.etcd.config.unit_force import (
     overlay_for,
     plain_overlay,
 )
+from requorum.facts.deployment.offline import advise_salvage
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
@@ -69,7 +70,7 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
     try:
         _overlay(facts)
     except ConfigError as error:
-        remedy = "Follow etcd's own disaster recovery guide."
+        remedy = f"Follow etcd's own disaster recovery guide.\n{advise_salvage(facts.conf.data_dir)}"
         return [Problem("runtime-unsupported", facts.name, str(error), remedy)]
     return []
 

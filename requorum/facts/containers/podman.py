@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.quadlet import DIRECTORIES
+from requorum.facts.deployment.offline import advise_salvage
 from requorum.problems import Problem
 
 QUADLET_FILES = rf"""
@@ -47,5 +48,6 @@ def rootless(host: str, evidence: str) -> Problem:
         "runtime-unsupported",
         host,
         f"etcd is run by rootless Podman ({evidence}). Requorum supports Podman only when root runs it.",
-        "Follow etcd's own disaster recovery guide as that user. `podman unshare` gives access to the data.",
+        "Follow etcd's own disaster recovery guide as that user. `podman unshare` gives access to the data.\n"
+        + advise_salvage(),
     )

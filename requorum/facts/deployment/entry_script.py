@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from requorum.etcd.config.shell import SHELLS
 from requorum.facts.containers.docker import ENGINE, Container
 from requorum.facts.deployment.foreign import BY_HAND
+from requorum.facts.deployment.offline import advise_salvage
 from requorum.problems import Problem
 
 _CHANGE = "member +(add|remove) "
@@ -27,17 +28,19 @@ def words_of(container: Container) -> tuple[str, ...]:
     return (*container.created.entrypoint, *container.created.command)
 
 
-def check_command(host: str, image: str, words: Sequence[str], mounts: Sequence[str] = ()) -> Problem | None:
+def check_command(
+    host: str, image: str, words: Sequence[str], mounts: Sequence[str] = (), data_dir: str = ""
+) -> Problem | None:
     """Return the refusal if the image, the command or the mount points show the fault.
 
-    Without `words`, the image's own command runs.
+    Without `words`, the image's own command runs. `data_dir` is the data's path on the host, if it is known.
     """
     is_bitnami = _BITNAMI_IMAGE.search(image) or any(f"{path}/".startswith("/bitnami/") for path in mounts)
     is_direct = "etcd" in map(posixpath.basename, words[:2])
     if _BITNAMI_SCRIPT in words or (is_bitnami and not is_direct):
         tool = "Restore a snapshot with the image's own `ETCD_START_FROM_SNAPSHOT` setting, as Bitnami documents."
-        return _refusal(host, image, "Bitnami's entry script", tool)
-    return _refusal(host, image, "a command") if re.search(_CHANGE, " ".join(words)) else None
+        return _refusal(host, image, "Bitnami's entry script", data_dir, tool)
+    return _refusal(host, image, "a command", data_dir) if re.search(_CHANGE, " ".join(words)) else None
 
 
 def command(container: Container) -> str:
@@ -55,13 +58,13 @@ def command(container: Container) -> str:
     return "\n".join(("#: read the entry script", ENGINE, "docker_is_up || exit 0", *lines)) if lines else ""
 
 
-def check_scripts(host: str, image: str, output: str) -> Problem | None:
+def check_scripts(host: str, image: str, output: str, data_dir: str = "") -> Problem | None:
     """Return the refusal if the output of `command` names a script."""
-    return _refusal(host, image, f"the script {output.splitlines()[0]}") if output.strip() else None
+    return _refusal(host, image, f"the script {output.splitlines()[0]}", data_dir) if output.strip() else None
 
 
 def _refusal(
-    host: str, image: str, what: str, tool: str = f"Follow the image's documentation, or {BY_HAND}."
+    host: str, image: str, what: str, data_dir: str, tool: str = f"Follow the image's documentation, or {BY_HAND}."
 ) -> Problem:
     summary = f"The container of {image} starts etcd through {what}, which adds or removes members by itself."
-    return Problem("entry-script-changes-members", host, summary, f"{tool}\n{_DIRECTLY}")
+    return Problem("entry-script-changes-members", host, summary, f"{tool}\n{advise_salvage(data_dir)}\n{_DIRECTLY}")

@@ -6,11 +6,13 @@ external etcd on its own host, and any host may have an old container.
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Sequence
 
 from requorum.facts.containers.docker import Container, members
 from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.offline import advise_salvage, find_data_dir
 from requorum.problems import Problem
 
 _DISTRIBUTIONS = {"k3s": ("k3s", "k3s.service"), "rke2": ("RKE2", "rke2-server.service")}
@@ -41,6 +43,16 @@ for unit in {" ".join(unit for _, unit in _DISTRIBUTIONS.values())}; do
   for path in /var/lib/rancher/$name/server/db/etcd/member /etc/systemd/system/$unit /usr/{{local/,}}lib/systemd/system/$unit; do
     [ ! -e $path ] || echo "$name=$path"
   done
+  root=$(grep -hsv '^\s*#' /etc/rancher/$name/config.yaml{{,.d/*.yaml}} /etc/systemd/system/$unit{{,.d/*.conf}} |
+    tr -d "\"'\\\\" | tr '\n' ' ' | grep -oE '(^|\s)(data-dir:|--data-dir|-d)[=[:space:]]+/\S+' | tail -n 1)
+  [ -z "$root" ] || echo "$name-root=/${{root#*/}}"
+done
+# A StatefulSet's pod has a number. A static pod's UID has no hyphens. On kubeadm's control plane, its own etcd is meant.
+[ -e /etc/kubernetes/pki/etcd ] || for path in /var/log/pods/*-[0-9]{{,[0-9]}}_*-*/etcd; do
+  name=${{path%/etcd}}; name=${{name##*/}}; path=/var/lib/kubelet/pods/${{name##*_}}
+  [ -d "$path" ] || continue  # logs outlive `kubeadm reset`
+  echo "pod=${{name%_*}}"
+  timeout -k 1 2 find "$path/volumes" -maxdepth 6 -type d -name member -printf 'pod-data=%h\n' 2>/dev/null
 done
 # Podman's own commands would create its files on a host where it has never run.
 grep -hsoE '"image-name\\":\\"[^"\\]*/etcd[:@][^"\\]*' /var/lib/containers/storage/*-containers/*containers.json |
@@ -70,16 +82,23 @@ def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
         traces.setdefault(key, []).append(value)
     containers = _likely_members(found)
     if program := next((one for one in _DISTRIBUTIONS if one in traces), ""):
-        return _distribution(host, program, traces[program])
-    for label, (name, remedy) in _ORCHESTRATORS.items():
+        return _distribution(host, program, traces[program], *traces.get(f"{program}-root", ()))
+    for label, (name, tool) in _ORCHESTRATORS.items():
         if managed := [one for one in containers if label in one.labels]:
+            remedy = f"{tool}\n{_advise_salvage(managed)}"
             return Problem("etcd-managed-elsewhere", host, f"{name} manages etcd here: {_listed(managed)}.", remedy)
     if len(containers) > 1:
         summary = f"Several containers run etcd here: {_listed(containers)}. Requorum supports one member per host."
-        remedy = f"If they are members of one cluster, follow {BY_HAND}.\n{_OTHER_UNIT}"
+        remedy = f"If they are members of one cluster, follow {BY_HAND}.\n{_advise_salvage(containers)}\n{_OTHER_UNIT}"
         return Problem("several-members-on-host", host, summary, remedy)
+    if "pod" in traces and not (containers or found.data or found.moved_manifests):
+        return _stateful_set(host, traces["pod"], traces.get("pod-data", ()))
     evidence = _listed(containers) or "; ".join(_other_containers(found, traces.get("podman", ())))
-    return _undescribed(host, evidence) if evidence else None
+    return _undescribed(host, evidence, containers) if evidence else None
+
+
+def _advise_salvage(containers: Sequence[Container]) -> str:
+    return advise_salvage(*(find_data_dir(one.created) for one in containers))
 
 
 def _listed(containers: Sequence[Container]) -> str:
@@ -103,7 +122,8 @@ def _other_containers(found: Discovered, images: Sequence[str]) -> list[str]:
     return units + ([f"Podman has a container of {image}" for image in images] or processes)
 
 
-def _distribution(host: str, program: str, paths: Sequence[str]) -> Problem:
+def _distribution(host: str, program: str, paths: Sequence[str], root: str = "") -> Problem:
+    data_dir = posixpath.join(root or f"/var/lib/rancher/{program}", "server/db/etcd")
     name, unit = _DISTRIBUTIONS[program]
     return Problem(
         "etcd-managed-elsewhere",
@@ -112,16 +132,28 @@ def _distribution(host: str, program: str, paths: Sequence[str]) -> Problem:
         f"If quorum is lost, stop {unit} on every server, and run this on the one with the newest data:\n"
         f"  {program} server --cluster-reset\n"
         "Add `--cluster-reset-restore-path=SNAPSHOT` to restore a snapshot. The command says how the other servers rejoin.\n"
+        f"{advise_salvage(data_dir)}\n"
         f"If {name} uses an external etcd, run Requorum on the hosts where that etcd is installed.",
     )
 
 
-def _undescribed(host: str, evidence: str) -> Problem:
+def _stateful_set(host: str, pods: Sequence[str], data_dirs: Sequence[str]) -> Problem:
+    return Problem(
+        "etcd-managed-elsewhere",
+        host,
+        f"Kubernetes runs etcd here in a StatefulSet: {', '.join(sorted({pod.replace('_', '/') for pod in pods}))}.",
+        f"Restore a snapshot as its chart or operator documents.\n{advise_salvage(*data_dirs)}\n"
+        f"A volume is mounted only while its pod exists. The guide shows how to copy it afterwards.\n{_OTHER_UNIT}",
+    )
+
+
+def _undescribed(host: str, evidence: str, containers: Sequence[Container]) -> Problem:
     return Problem(
         "container-undescribed",
         host,
         f"etcd is in a container that Requorum cannot create again with other settings: {evidence}.",
         f"Use the tool that created the container, or follow {BY_HAND}. Do not remove the container: it may hold the data.\n"
+        f"{_advise_salvage(containers)}\n"
         "Requorum can recover it once a Compose file, a Quadlet `.container` file or a unit with `docker run` or "
         f"`podman run` describes it, with the same data.\n{_OTHER_UNIT}",
     )

@@ -36,6 +36,7 @@ from requorum.facts.deployment import compose_settings, container_engine
 from requorum.facts.deployment.config_files import paths_of
 from requorum.facts.deployment.discovery import USUAL_DATA, Candidate, Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
+from requorum.facts.deployment.offline import advise_salvage
 from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
@@ -433,7 +434,8 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
         summary = f"etcd is running as process {running}, but no systemd unit file was found that starts it."
         remedy = (
             f"If a unit does: {_SET_UNIT.format('NAME')}\n"
-            "Requorum cannot stop and start an etcd that was started by hand or by another supervisor."
+            "Requorum cannot stop and start an etcd that was started by hand or by another supervisor.\n"
+            + advise_salvage()
         )
         return DiscoveryError(Problem("etcd-without-unit", host, summary, remedy))
     found = replace(found, data=(*found.data, *found.volume_data))

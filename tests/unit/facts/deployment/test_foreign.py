@@ -3,10 +3,17 @@
 from __future__ import annotations
 
 import json
+import socket
 
 import pytest
 
+from requorum.etcd.config.compose.project import Created
 from requorum.facts.deployment.entry_script import check_command
+from requorum.facts.deployment.offline import find_data_dir
+from requorum.init.draft import DraftHost
+from requorum.init.errors import MemberListError
+from requorum.init.from_host import draft_from_host
+from requorum.inventory import Ssh
 from tests.unit.etcd.units import DEBIAN, DEFAULT, OWN, VENDOR, flags, unit
 from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
@@ -35,6 +42,10 @@ def service(name: str) -> dict[str, str]:
     return {f"com.docker.compose.{key}": value for key, value in labels.items()}
 
 
+def salvage(path: str) -> str:
+    return f"\n  requorum salvage {path} -o snapshot.db"
+
+
 def assert_named(host: FakeSystemdHost, code: str, found: str, tool: str) -> None:
     error = error_on(host)
     assert (error.problem.code, error.is_blank) == (code, False)
@@ -53,6 +64,53 @@ def assert_named(host: FakeSystemdHost, code: str, found: str, tool: str) -> Non
 def test_distribution_is_named(host: FakeSystemdHost, program: str, path: str, has_package: bool) -> None:
     host.write({path: "", **({VENDOR: DEBIAN, DEFAULT: ""} if has_package else {})})
     assert_named(host, "etcd-managed-elsewhere", path, f"  {program} server --cluster-reset\n")
+    assert salvage(f"/var/lib/rancher/{program}/server/db/etcd") in error_on(host).problem.remedy
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"/etc/rancher/k3s/config.yaml": 'data-dir: "/big/k3s/"\n# data-dir: /old\n'},
+        {f"{SYSTEM}/k3s.service": unit("ExecStart=/bin/k3s \\\n  server \\\n\t'--data-dir' \\\n\t'/big/k3s'")},
+    ],
+)
+def test_salvage_follows_a_distributions_data_directory(host: FakeSystemdHost, files: dict[str, str]) -> None:
+    host.write({f"{SYSTEM}/k3s.service": "", **files})
+    assert_named(host, "etcd-managed-elsewhere", "k3s", salvage("/big/k3s/server/db/etcd"))
+
+
+def test_stateful_set_is_named_except_on_a_control_plane(host: FakeSystemdHost) -> None:
+    data = "/var/lib/kubelet/pods/1a-2b/volumes/kubernetes.io~csi/pvc-1/mount/data"
+    host.write({"/var/log/pods/kube-system_etcd-cp-1_1a2b/etcd/0.log": "", "/var/lib/kubelet/pods/1a2b/etc-hosts": ""})
+    host.write({"/var/log/pods/shop_deleted-0_3c-4d/etcd/0.log": ""})
+    assert error_on(host).problem.code == "etcd-not-found"
+    host.write({"/var/log/pods/shop_kv-0_1a-2b/etcd/0.log": "", f"{data}/member/snap/db": ""})
+    assert_named(host, "etcd-managed-elsewhere", "StatefulSet: shop/kv-0.", salvage(f"'{data}'"))
+    host.write({"/etc/kubernetes/pki/etcd/server.crt": ""})
+    assert error_on(host).problem.code == "manifest-missing"
+
+
+@pytest.mark.parametrize(
+    ("command", "path"),
+    [
+        (("etcd",), "/d/variable"),
+        (("etcd", "--data-dir=/data/a b/"), "/d/a b"),
+        (("etcd", "--data-dir", "data"), "/d"),
+        (("sh", "-c", "exec etcd --data-dir '/data/a' --name a"), "/d/a"),
+        (("sh", "-c", "exec etcd --data-dir /data/$NAME"), ""),
+        (("etcd", "--data-dir=/unmounted"), ""),
+    ],
+)
+def test_data_directory_of_a_container(command: tuple[str, ...], path: str) -> None:
+    created = Created(command=command, environment={"ETCD_DATA_DIR": "/data/variable"}, mounts=(("/d", "/data"),))
+    assert find_data_dir(created) == path
+
+
+def test_init_advises_talos_for_a_host_without_ssh() -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(MemberListError, match="copy /var/lib/etcd etcd-data\n  requorum salvage etcd-data -o"):
+            draft_from_host(DraftHost("cp", "127.0.0.1", Ssh(port=closed.getsockname()[1])))
 
 
 def test_member_next_to_k3s_and_a_container_is_found(host: FakeSystemdHost) -> None:
@@ -73,6 +131,7 @@ def test_containers_are_named(host: FakeSystemdHost, labels: list[dict[str, str]
     for number, own in enumerate(labels):
         add_container(host, f"kv-{number}", own)
     assert_named(host, code, "kv-0 (image coreos/etcd:v3, Docker is stopped)", tool)
+    assert salvage("DATA_DIR") in error_on(host).problem.remedy
 
 
 def test_unit_that_only_starts_a_container_does_not_describe_it(host: FakeSystemdHost) -> None:
@@ -107,6 +166,7 @@ def test_only_a_command_that_changes_members_is_refused(image: str, words: list[
 def test_a_mirror_of_bitnami_is_recognized_by_its_mount_point(host: FakeSystemdHost) -> None:
     host.write({OWN: unit("ExecStart=/usr/bin/podman run -v /d:/bitnami/etcd mirror.example.com/etcd:3")})
     assert_named(host, "entry-script-changes-members", "Bitnami", "entrypoint")
+    assert salvage("/d/data") in error_on(host).problem.remedy
 
 
 @pytest.mark.parametrize("state", ["enabled", "disabled", "masked"])

@@ -1,0 +1,54 @@
+"""Advise `requorum salvage` for a deployment that Requorum cannot recover in place."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+
+from requorum import invocation
+from requorum.etcd.config.compose.project import Created
+from requorum.etcd.config.model import host_path
+
+GUIDE = "docs/guides/files.md"
+BITNAMI_DATA = "/bitnami/etcd/data"
+_UNKNOWN = "DATA_DIR"
+_DATA_FLAG = re.compile(r"""(?:^|\s)--?data-dir[= ]+["']?([^\s"';]+)""")
+
+
+def salvage_command(*paths: str) -> str:
+    """Return the command that makes a snapshot of these paths. An unknown one is empty, and gets a placeholder."""
+    named = dict.fromkeys(path or _UNKNOWN for path in paths or ("",))
+    return invocation.subcommand(shlex.join(["salvage", *named, "-o", "snapshot.db"]))
+
+
+def advise_salvage(*paths: str) -> str:
+    """Return the lines of a remedy that make a snapshot from a host's data directories."""
+    return (
+        f"To make a snapshot from etcd's data, run this on the host while etcd is stopped, or on a copy ({GUIDE}):\n"
+        f"  {salvage_command(*paths)}"
+    )
+
+
+def advise_talos(address: str) -> str:
+    """Return the advice for a host without SSH. Talos has none, so it cannot be recognized."""
+    return (
+        f"If the host runs Talos, which has no SSH, make a snapshot from a copy of its data ({GUIDE}):\n"
+        f"  talosctl -n {shlex.quote(address)} copy /var/lib/etcd etcd-data\n"
+        f"  {salvage_command('etcd-data')}"
+    )
+
+
+def find_data_dir(created: Created) -> str:
+    """Return the host path of a container's data directory; empty if its command and variables do not show it."""
+    words = (*created.entrypoint, *created.command)
+    path = created.environment.get("ETCD_DATA_DIR") or BITNAMI_DATA
+    for previous, word in zip(("", *words), words, strict=False):
+        if previous in ("--data-dir", "-data-dir"):
+            path = word
+        elif word.startswith("--data-dir="):
+            path = word.partition("=")[2]
+        elif in_script := _DATA_FLAG.search(word):
+            path = in_script[1]
+    path = posixpath.normpath(posixpath.join(created.directory or "/", path))
+    return "" if "$" in path else host_path(path, created.mounts)
