@@ -87,7 +87,7 @@ def read_file(path: Path, label: str) -> Snapshot:
             status, image = os.fstat(file.fileno()), FileImage(file)
             size = status.st_size
             has_checksum = _check_shape(image[:HEAD], size, label)
-            hashed = pool.submit(_hash, image, size - _CHECKSUM * has_checksum, size)
+            hashed = pool.submit(hash_image, image, size - _CHECKSUM * has_checksum, size)
             try:
                 with progress.task("Read the snapshot's records", total=size) as task:
                     store = SnapshotStore(FileImage(file, task))
@@ -149,7 +149,7 @@ def _check_shape(head: bytes, size: int, label: str) -> bool:
     return size % _SECTOR == _CHECKSUM
 
 
-def _hash(image: FileImage, body: int, size: int) -> tuple[str, bool]:
+def hash_image(image: FileImage, body: int, size: int) -> tuple[str, bool]:
     """Return a file's SHA-256, and whether what follows the first `body` bytes is their SHA-256. It is read once."""
     digest = hashlib.sha256()
     with progress.task("Hash the snapshot", total=body) as task:

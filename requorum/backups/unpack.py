@@ -1,4 +1,4 @@
-"""Take the one snapshot out of a compressed file, an archive, or the archives in a run's `backup` directory.
+"""Take etcd's files out of a compressed file, an archive, or the archives in a run's `backup` directory.
 
 Formats are recognized by content. No name from an archive is ever used as a path.
 """
@@ -16,7 +16,8 @@ import time
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from itertools import groupby
 from pathlib import Path, PurePosixPath
 from types import ModuleType
 from typing import IO, Any
@@ -38,6 +39,7 @@ MAX_ENTRIES = 10_000
 _MAX_LAYERS = 3
 """Enough for a compressed snapshot in a compressed tar archive."""
 _BLOCK = 1 << 20
+_ZEROS = bytes(_BLOCK)
 _DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": ZSTD}
 """The module for each format. It is imported only when needed, because Python can be built without it."""
 _ZIP_METHODS = {zipfile.ZIP_BZIP2: "bzip2", zipfile.ZIP_LZMA: "xz", 93: "zstd"}
@@ -76,24 +78,34 @@ def unpack(path: Path, label: str, to: Path, deadline: float = math.inf) -> str:
 
     `deadline` is a `time.monotonic` value. Raises SnapshotError, and OSError if `to` cannot be written.
     """
-    reader = _Reader(label, deadline)
-    with to.open("wb") as file, progress.task("Unpack the snapshot") as task:
-        for block in reader.read(path):
-            task.advance(file.write(block))
-    if reader.name is None:
+    names: list[str] = []
+
+    def select(name: str, head: bytes) -> Path | None:
+        if format_of(head) != DATABASE:
+            return None
+        names.append(printable(name))
+        if len(names) > 1:
+            raise not_unpacked(label, f"it contains several databases, such as {' and '.join(names)}")
+        meta = newest_meta(head)
+        require_within_limit(label, meta.pages * meta.page_size)
+        return to
+
+    Unpacker(label, select, deadline).extract(path, "Unpack the snapshot")
+    if not names:
         summary = f"{label} contains no etcd v3 snapshot or database."
         raise NoSnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
-    return reader.name
+    return names[0]
 
 
 def require_within_limit(label: str, size: int) -> None:
     """Raise SnapshotError if a file unpacks to more than the limit."""
     if size > MAX_BYTES:
-        raise _not_unpacked(label, f"its content is larger than the limit of {MAX_BYTES >> 30} GiB")
+        raise not_unpacked(label, f"its content is larger than the limit of {MAX_BYTES >> 30} GiB")
 
 
-def _not_unpacked(label: str, reason: str) -> SnapshotError:
-    remedy = "Extract the snapshot yourself, and give that file to `--restore`."
+def not_unpacked(label: str, reason: str) -> SnapshotError:
+    """Return the error for a packed file that is refused. `reason` has no full stop."""
+    remedy = "Extract the snapshot or data directory yourself, and give that instead."
     return SnapshotError(Problem("snapshot-compressed", "", f"{label} was not unpacked, because {reason}.", remedy))
 
 
@@ -116,55 +128,87 @@ class _Stream(io.RawIOBase):
 
 
 @dataclass
-class _Reader:
-    label: str
-    deadline: float
-    name: str | None = None
-    """The name of the database, once it has been found."""
+class Usage:
+    """What has been unpacked so far. An archive shares its limits with the archives inside it."""
+
     entries: int = 0
+    written_bytes: int = 0
+
+
+@dataclass
+class Unpacker:
+    """Extracts the regular files that `select` chooses from one packed file."""
+
+    label: str
+    select: Callable[[str, bytes], Path | None]
+    """Returns where to write a file, given its name and first bytes. Outside an archive, the name is empty."""
+    deadline: float = math.inf
+    usage: Usage = field(default_factory=Usage)
+    links: list[tarfile.TarInfo] = field(default_factory=list)
+    """The links that the archive lists. They are never created."""
     listed_bytes: int = 0
     errors: tuple[type[Exception], ...] = _READ_ERRORS
     """What damaged input raises, including the errors of the decompressors in use."""
 
-    def read(self, path: Path) -> Iterator[bytes]:
-        """Yield the blocks of the database in a file."""
+    def extract(self, path: Path, title: str) -> None:
+        """Write the chosen files, with progress under `title`. Raises SnapshotError, and OSError if a write fails."""
+        with progress.task(title) as task:
+            for to, blocks in groupby(self._read(path), key=lambda part: part[0]):
+                with to.open("wb") as file:
+                    for _, block in blocks:
+                        self.usage.written_bytes += len(block)
+                        self._check(self.usage.written_bytes)
+                        if block == _ZEROS:  # most of a WAL segment is preallocated
+                            file.seek(len(block), io.SEEK_CUR)
+                        else:
+                            file.write(block)
+                        task.advance(len(block))
+                    file.truncate()
+
+    def _read(self, path: Path) -> Iterator[tuple[Path, bytes]]:
+        """Yield the blocks of the chosen files, each with its destination."""
         try:
             with path.open("rb") as file:
                 is_zip = format_of(file.read(HEAD)) == "zip"
                 file.seek(0)
                 yield from self._read_zip(file) if is_zip else self._read_layer(file, "", 0)
         except NotImplementedError:
-            raise _not_unpacked(self.label, "its compression method is not supported") from None
+            raise not_unpacked(self.label, "its compression method is not supported") from None
         except self.errors as error:
-            raise damaged(self.label, f"it cannot be unpacked ({printable(str(error))})") from None
+            summary = f"{self.label} is damaged: it cannot be unpacked ({printable(str(error))})."
+            remedy = "Copy the file again from where it was saved, or use another one."
+            raise SnapshotError(Problem("snapshot-damaged", "", summary, remedy)) from None
 
     def _load_decompressor(self, found: str) -> ModuleType:
         try:
             module = importlib.import_module(_DECOMPRESSORS[found])
         except ImportError:
             reason = f"the control node's Python lacks the module {_DECOMPRESSORS[found]}, which reads {found} files"
-            raise _not_unpacked(self.label, reason) from None
+            raise not_unpacked(self.label, reason) from None
         own = (getattr(module, name) for name in ("LZMAError", "ZstdError") if hasattr(module, name))
         self.errors = tuple({*self.errors, *own})
         return module
 
-    def _read_zip(self, file: IO[bytes]) -> Iterator[bytes]:
+    def _read_zip(self, file: IO[bytes]) -> Iterator[tuple[Path, bytes]]:
         with zipfile.ZipFile(file) as archive:
             for entry in archive.infolist():
                 self._count_entry(entry.file_size)
+                if entry.is_dir():
+                    continue
                 if entry.flag_bits & 1:
-                    raise _not_unpacked(self.label, "it is encrypted")
+                    raise not_unpacked(self.label, "it is encrypted")
                 if method := _ZIP_METHODS.get(entry.compress_type):
                     self._load_decompressor(method)
                 with archive.open(entry) as content:
                     yield from self._read_layer(content, entry.filename, 1)
 
-    def _read_layer(self, source: IO[bytes], name: str, depth: int) -> Iterator[bytes]:
+    def _read_layer(self, source: IO[bytes], name: str, depth: int) -> Iterator[tuple[Path, bytes]]:
         raw = _Stream(source, self._check)
         found, stream = format_of(raw.head), io.BufferedReader(raw)
-        if found == DATABASE:
-            self._accept(printable(name), raw.head)
-            yield from iter(lambda: stream.read(_BLOCK), b"")
+        if to := self.select(name, raw.head):
+            yield to, b""  # an empty file is created too
+            while block := stream.read(_BLOCK):
+                yield to, block
         elif found in _DECOMPRESSORS and depth < _MAX_LAYERS:
             with self._load_decompressor(found).open(stream) as content:
                 yield from self._read_layer(content, name, depth + 1)
@@ -172,29 +216,24 @@ class _Reader:
             with tarfile.open(fileobj=stream, mode="r|") as archive:
                 for entry in archive:
                     self._count_entry(entry.size)
-                    if entry.isfile() and (member := archive.extractfile(entry)):
+                    if entry.islnk() or entry.issym():
+                        self.links.append(entry)
+                    elif entry.isfile() and (member := archive.extractfile(entry)):
                         yield from self._read_layer(member, entry.name, depth + 1)
             while stream.read(_BLOCK):  # a decompressor verifies its checksum only at the end
                 pass
 
-    def _accept(self, name: str, head: bytes) -> None:
-        if self.name is not None:
-            raise _not_unpacked(self.label, f"it contains several databases, such as {self.name} and {name}")
-        meta = newest_meta(head)
-        self._check(meta.pages * meta.page_size)
-        self.name = name
-
     def _count_entry(self, size: int) -> None:
-        self.entries += 1
+        self.usage.entries += 1
         self.listed_bytes += size
-        if self.entries > MAX_ENTRIES:
-            raise _not_unpacked(self.label, f"it has more than the limit of {MAX_ENTRIES:,} entries")
+        if self.usage.entries > MAX_ENTRIES:
+            raise not_unpacked(self.label, f"it has more than the limit of {MAX_ENTRIES:,} entries")
         self._check(self.listed_bytes)
 
     def _check(self, size: int) -> None:
         require_within_limit(self.label, size)
         if time.monotonic() > self.deadline:
-            raise _not_unpacked(self.label, "that takes too long")
+            raise not_unpacked(self.label, "that takes too long")
 
 
 def is_archive(path: Path) -> bool:

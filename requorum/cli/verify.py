@@ -1,4 +1,4 @@
-"""`requorum verify`: check a run directory against its seal, or a backup against its manifest."""
+"""`requorum verify`: check a run directory against its seal, a backup against its manifest, or a snapshot."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.location import Location
 
 _DETAILS = """\
-Check a run's journal, files, backups and signature against its seal, or a
-backup against its manifest. With -i, also start the backup in a sandbox on
-one of the hosts. The cluster is not changed."""
+Check a run's journal, files, backups and signature against its seal, a backup
+against its manifest, or a snapshot against its checksum. With -i, also start
+the data in a sandbox on one of the hosts. The cluster is not changed."""
 _EXAMPLES = """\
 exit codes:
   0 intact   1 damaged   3 unsealed   4 unusable input
@@ -27,6 +27,7 @@ examples:
   requorum verify reports/prod/20260314T021500Z
   requorum verify reports/prod/20260314T021500Z --allowed-signers signers
   requorum verify backups/prod-20260314T021500Z
+  requorum verify snapshot.db
   requorum verify s3://ops/prod-20260314T021500Z --identity key -i prod.yaml
 """
 
@@ -34,14 +35,14 @@ examples:
 def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add the subcommand."""
     parser = subparsers.add_parser(
-        name, help="check that a run's evidence or a backup is intact", description=_DETAILS, epilog=_EXAMPLES
+        name, help="check that a run, a backup or a snapshot is intact", description=_DETAILS, epilog=_EXAMPLES
     )
     add = parser.add_argument
     add(
         "directory",
-        metavar="DIR",
+        metavar="PATH",
         type=location_argument,
-        help="a run, reports/<cluster>/<run>, or a backup, also in S3",
+        help="a run's directory, a snapshot, or a backup, also in S3",
     )
     add("--identity", action="append", metavar="FILE", help="decrypt the backup with this private key")
     add("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help="test a restore on these hosts")
@@ -59,7 +60,9 @@ def run(args: argparse.Namespace) -> int:
     from requorum.audit.progress_display import ProgressDisplay
 
     if not isinstance(args.directory, Path) or is_backup(args.directory):
-        return _verify_backup(args)
+        return _verify_data(args, "backup")
+    if os.path.exists(args.directory) and not os.path.isdir(args.directory):
+        return _verify_data(args, "snapshot")
     if args.inventory or args.identity:
         args.parser.error(f"{args.directory} is not a backup. With -i or --identity, name one: <cluster>-<time>.")
     signers = args.allowed_signers
@@ -77,14 +80,14 @@ def run(args: argparse.Namespace) -> int:
     return found.status
 
 
-def _verify_backup(args: argparse.Namespace) -> int:
+def _verify_data(args: argparse.Namespace, kind: str) -> int:
     from requorum.audit.integrity.verify import Finding
     from requorum.audit.integrity.verify_text import describe_rows, show
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.engine.backups.verification import verify_backup
+    from requorum.engine.backups.verification import verify_backup, verify_file
 
     if args.digest or args.allowed_signers:
-        args.parser.error(f"{args.directory} is a backup, which has no seal. Omit --digest and --allowed-signers.")
+        args.parser.error(f"{args.directory} is a {kind}, which has no seal. Omit --digest and --allowed-signers.")
     try:
         identities = parse_identity_paths(args.identity)
     except ValueError as error:
@@ -94,9 +97,10 @@ def _verify_backup(args: argparse.Namespace) -> int:
         return USAGE_ERROR
     began = time.monotonic()
     with ProgressDisplay(sys.stdout).running():
-        status, rows = verify_backup(args.directory, identities, inventory)
+        verify = verify_backup if kind == "backup" else verify_file
+        status, rows = verify(args.directory, identities, inventory)
     findings = [Finding(label, "", text) for label, text in rows if label == "mismatch"]
-    args.document.update(_describe("backup", args.directory, status.name, rows), findings=findings)
+    args.document.update(_describe(kind, args.directory, status.name, rows), findings=findings)
     args.document.update(restored=dict(rows).get("restored", ""), seconds=round(time.monotonic() - began, 1))
     args.document.update(next=[text for label, text in rows if label == "next"])
     show(describe_rows(rows))

@@ -1,58 +1,207 @@
-"""Turn the paths on a command line into plain local files of etcd. The given files are never written to."""
+"""Turn the paths on a command line into members and snapshots. The given files are never written to."""
 
 from __future__ import annotations
 
+import os
+import re
+import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, field, replace
+from functools import cache
+from itertools import count
 from pathlib import Path
 from typing import Literal
 
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.snapshot_file import SnapshotError
-from requorum.problems import Problem
+from requorum.backups.plain_copy import reading
+from requorum.parsing.backup_names import MANIFEST
+from requorum.parsing.utf8 import printable
+from requorum.remote import LocalDiskFullError, temp_directory
+from requorum.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
+
+Kind = Literal["member", "database", "snapshot", "backup"]
+
+_SETTLE_SECONDS = 0.1
+"""A file that was written more recently is watched for this long, because its copy may be unfinished."""
+_MAX_REASONS = 5
 
 
 @dataclass(frozen=True)
 class Input:
-    """The files of one member, or one database. They may be damaged."""
+    """The files of one member, or one database. They are plain local files, and may be damaged."""
 
     label: str
     given: Path
-    kind: Literal["member", "database", "snapshot", "backup"]
+    kind: Kind
     database: Path | None = None
     snap_dir: Path | None = None
     wal_dir: Path | None = None
     notes: tuple[str, ...] = ()
     """Sentences to show to the user, such as which files were left out."""
-    _seen: dict[Path, int] = field(default_factory=dict, compare=False, repr=False)
+    stamps: dict[Path, Stamp] = field(default_factory=dict, compare=False, repr=False)
 
     def require_unchanged(self) -> None:
-        """Raise SnapshotError if a file has changed since it was opened."""
-        for path, modified in self._seen.items():
-            if path.stat().st_mtime_ns != modified:
-                raise SnapshotError(Problem("snapshot-unreadable", "", f"{path} is still changing.", "Stop etcd."))
+        """Raise SnapshotError if the files have changed since they were found, or if etcd is using them."""
+        for path, stamp in self.stamps.items():
+            require_idle(path, stamp)
 
 
 @contextmanager
 def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Iterator[list[Input]]:
-    """Yield what the paths contain. Raises SnapshotError."""
-    yield [one for path in paths for one in _find(path)]
+    """Yield each member and snapshot in the paths once, and remove the temporary copies afterwards.
+
+    `identities` are the files with private keys. Raises SnapshotError, also for a path without any data.
+    """
+    with closing(ExitStack()) as cleanup:  # `temp_directory` must not take the caller's OSError for a full disk
+        directory, numbers = cache(lambda: cleanup.enter_context(temp_directory())), count()
+        try:
+            inputs = _collect(paths, Search(identities, lambda: directory() / str(next(numbers))))
+        except (OSError, LocalDiskFullError) as error:
+            reason = error.found if isinstance(error, LocalDiskFullError) else error.strerror
+            remedy = "Free space in the temporary directory, or set TMPDIR to a directory on a larger disk."
+            raise refusal("snapshot-unreadable", f"A temporary copy cannot be written: {reason}.", remedy) from None
+        yield inputs
 
 
-def _find(path: Path) -> Iterator[Input]:
-    if path.is_file():
-        is_snapshot = path.stat().st_size % BLOCK == CHECKSUM_BYTES
-        yield Input(
-            str(path), path, "snapshot" if is_snapshot else "database", path, _seen={path: path.stat().st_mtime_ns}
-        )
-        return
-    members = sorted({one.parent for name in ("snap", "wal") for one in path.rglob(name)})
-    if not members:
-        raise SnapshotError(Problem("snapshot-not-found", "", f"{path} contains no etcd data.", "Check the path."))
-    for member in members:
-        db, snap, wal = (one if one.exists() else None for one in (member / "snap/db", member / "snap", member / "wal"))
-        seen = {one: one.stat().st_mtime_ns for one in member.glob("*/*")}
-        yield Input(
-            str(member.parent if member.name == "member" else member), path, "member", db, snap, wal, _seen=seen
-        )
+@dataclass(eq=False)
+class _Group:
+    """Files that belong together, by name."""
+
+    place: Path
+    files: dict[str, File] = field(default_factory=dict)
+    notes: tuple[str, ...] = ()
+
+    @property
+    def database(self) -> File | None:
+        return next((one for one in self.files.values() if one.is_database), None)
+
+    @property
+    def segments(self) -> list[File]:
+        return [one for one in self.files.values() if one.is_segment]
+
+    @property
+    def kind(self) -> Kind:
+        database = self.database
+        if database is None or database.is_in_snap or len(self.files) > 1:
+            return "member"
+        with reading(str(database.place)):
+            has_checksum = database.path.stat().st_size % BLOCK == CHECKSUM_BYTES
+        return "backup" if database.is_backup else "snapshot" if has_checksum else "database"
+
+
+def _collect(paths: Sequence[Path], search: Search) -> list[Input]:
+    groups = _without_duplicates(_group([file for path in paths for file in _find(path, search)]))
+    _join_separate_wals(groups)
+    inputs = [_as_input(group, search) for group in groups]
+    now = time.time()
+    ages = [abs(now - stamp[-1] / 1e9) for one in inputs for stamp in one.stamps.values() if stamp]
+    time.sleep(_SETTLE_SECONDS - min([_SETTLE_SECONDS, *ages]))
+    for one in inputs:
+        one.require_unchanged()
+    if left_out := [f"Left out: {printable(reason)}" for reason in dict.fromkeys(search.left_out)]:
+        inputs[0] = replace(inputs[0], notes=(*inputs[0].notes, *left_out))
+    return inputs
+
+
+def _find(given: Path, search: Search) -> list[File]:
+    with reading(printable(str(given))):
+        if not given.exists() and not given.is_symlink():
+            raise refusal("snapshot-not-found", f"{given} does not exist on this machine.")
+        starts, known = _widen(given), len(search.left_out)
+    if files := [file for start in starts for file in search.find(start, given)]:
+        return files
+    reasons = search.left_out[known:][:_MAX_REASONS]
+    if given.is_dir() or not reasons:
+        reasons.insert(0, f"{given} contains no etcd database, snapshot or WAL.")
+    raise refusal("snapshot-not-a-database" if given.is_file() else "snapshot-not-found", " ".join(reasons))
+
+
+def _widen(given: Path) -> list[Path]:
+    """Return where to search. Any part of a member stands for all of it, so that no newer writes are overlooked."""
+    if given.name == MANIFEST:
+        return [given.parent]
+    for path in (given, Path(os.path.realpath(given))):
+        file = File(path, path, given, path)
+        folder = path.parent if path.is_file() and (file.is_segment or file.is_in_snap) else path
+        if folder.name in ("snap", "wal") and folder.is_dir():
+            return [part for name in ("snap", "wal") if os.path.lexists(part := folder.with_name(name))]
+    return sorted({given, *given.parent.glob("*-*.wal")}) if file.is_segment else [given]
+
+
+def _group(files: list[File]) -> list[_Group]:
+    """Group a member's files by its directory. Any other database is a group of its own."""
+    groups: dict[Path, _Group] = {}
+    for file in files:
+        place = folder = file.place.parent
+        if file.is_segment or file.is_in_snap or file.name == "db":
+            if folder.name in ("snap", "wal"):
+                place = folder.parent
+            elif folder.name.endswith("-wal.tar.gz"):  # a run saves a separate WAL next to the data directory
+                data = folder.with_name(re.sub(r"wal(?=\.tar\.gz$)", "data", folder.name)) / "member"
+                place = data if data in groups else folder
+        elif not file.is_backup:
+            place = file.place
+        group = groups.setdefault(place, _Group(place))
+        if group.files.get(file.name, file).path != file.path or (
+            file.is_segment and any(one.place.parent != folder for one in group.segments[:1])
+        ):
+            summary = f"{file.place} is one of several copies of a member's files in {place}."
+            raise refusal("snapshot-not-found", summary, "Put each copy into a directory of its own.")
+        group.files.setdefault(file.name, file)
+    return list(groups.values())
+
+
+def _without_duplicates(groups: list[_Group]) -> list[_Group]:
+    """Drop each group whose files all belong to another, as happens with links and overlapping paths."""
+    unique: dict[frozenset[Path], _Group] = {}
+    for group in groups:
+        unique.setdefault(frozenset(one.path.resolve() for one in group.files.values()), group)
+    return [group for files, group in unique.items() if not any(files < others for others in unique)]
+
+
+def _join_separate_wals(groups: list[_Group]) -> None:
+    """Join a WAL and a database that lack each other, if they are the only such pair below some directory."""
+    wals = [one for one in groups if len(one.segments) == len(one.files)]
+    databases = [one for one in groups if not one.segments and one.kind in ("member", "database")]
+    places = {one: Path(os.path.abspath(one.place)) for one in (*wals, *databases)}
+    parents = {parent for one in wals for parent in (places[one], *places[one].parents)}
+    for parent in sorted(parents, key=lambda path: -len(path.parts)):
+        match [[one for one in side if places[one].is_relative_to(parent)] for side in (wals, databases)]:
+            case [[wal], [database]] if not wal.place.name == database.place.name == "member":  # two damaged members
+                database.files.update(wal.files)
+                database.notes = (printable(f"The WAL in {wal.segments[0].place.parent} is read with this database."),)
+                databases.remove(database)
+                wals.remove(wal)
+                groups.remove(wal)
+
+
+def _as_input(group: _Group, search: Search) -> Input:
+    files, database, kind = list(group.files.values()), group.database, group.kind
+    place = group.place.parent if group.place.name == "member" else group.place
+    if database and kind in ("database", "snapshot"):
+        place = database.place
+    folders = [one.origin.parent for one in files if one.origin.parent.name in MEMBER_PARTS]
+    watched = [*(one.origin for one in files), *folders]
+    return Input(
+        label=printable(str(place)),
+        given=files[0].given,
+        kind=kind,
+        database=database.path if database else None,
+        snap_dir=_directory_of([one for one in files if one.is_in_snap], search),
+        wal_dir=_directory_of(group.segments, search),
+        notes=group.notes,
+        stamps={path: search.stamps[path] for path in watched if path in search.stamps},
+    )
+
+
+def _directory_of(files: list[File], search: Search) -> Path | None:
+    """Return a directory with the files under etcd's names, which have been matched against its patterns."""
+    if not files:
+        return None
+    if all(one.path == files[0].path.with_name(one.name) for one in files):
+        return files[0].path.parent
+    (directory := search.temporary()).mkdir()
+    for one in files:
+        (directory / one.name).symlink_to(one.path.absolute())
+    return directory

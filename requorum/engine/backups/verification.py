@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shlex
 import tarfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
@@ -11,10 +12,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
+from requorum import invocation
 from requorum.audit.integrity.verify import Status
 from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
 from requorum.backups.plain_copy import copy_from_backup
-from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.backups.stores.base import StoreError
 from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
 from requorum.engine.backups.catalog import open_backup
@@ -27,6 +29,7 @@ from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, temp_directory
+from requorum.salvage.inputs import open_inputs
 
 Row = tuple[str, str]
 """A label and a text."""
@@ -38,6 +41,12 @@ _HEADLINES = {
     Status.INTACT: "Every file of the backup {directory} is as its manifest records it.",
     Status.DAMAGED: "The backup {directory} is damaged. Use another copy of it, or take a new backup.",
     Status.UNUSABLE: "{directory} could not be checked completely.",
+}
+_FILE_HEADLINES = {
+    Status.INTACT: "The snapshot {path} matches its checksum, and every record is readable.",
+    Status.DAMAGED: "The snapshot {path} cannot be restored.",
+    Status.UNSEALED: "Every record of {path} is readable, but it has no checksum to verify.",
+    Status.UNUSABLE: "{path} could not be checked completely.",
 }
 
 
@@ -102,9 +111,48 @@ def verify_backup(
         rows += _unreadable(location, error)
     except LocalDiskFullError as error:
         rows += [("error", f"A temporary file cannot be written: {error.found}."), ("next", error.advice)]
-    labels = {label for label, _ in rows}
-    status = Status.DAMAGED if "mismatch" in labels else Status.UNUSABLE if "error" in labels else Status.INTACT
+    status = _status_of(rows)
     return status, [*dict.fromkeys(rows), (status.name, _HEADLINES[status].format(directory=location))]
+
+
+def verify_file(path: Path, identities: Sequence[Path], inventory: Inventory | None) -> tuple[Status, list[Row]]:
+    """Verify a snapshot file, which may be packed or encrypted. The result is like that of `verify_backup`."""
+    inspect = ("next", invocation.subcommand(f"inspect {shlex.quote(str(path))}"))
+    try:
+        with open_inputs([path], identities) as (one, *others):
+            if others or one.database is None:
+                return Status.UNUSABLE, [inspect, (Status.UNUSABLE.name, f"{path} is not a single snapshot.")]
+            try:
+                snapshot = read_file(one.database, str(path))
+            except SnapshotError as error:  # `open_inputs` has recognized it as a database
+                is_headless = error.problem.code == "snapshot-not-a-database"
+                raise (damaged(str(path), "its first pages are unreadable") if is_headless else error) from None
+            finally:
+                one.require_unchanged()
+            rows = [("snapshot", _describe_data(snapshot.revision, snapshot.key_count, snapshot.etcd_version))]
+            rows += [("note", note) for note in snapshot.notes]
+            if inventory:
+                problems, result = try_restore(inventory, snapshot)
+                rows += (
+                    [("restored", result)]
+                    if result
+                    else [*_describe(problems), ("error", "The restore test did not pass.")]
+                )
+    except SnapshotError as error:
+        rows = _describe([error.problem])
+    status = _status_of(rows)
+    if status is Status.INTACT and not snapshot.has_checksum:
+        status, rows = Status.UNSEALED, [*rows, inspect]
+    return status, [*rows, (status.name, _FILE_HEADLINES[status].format(path=path))]
+
+
+def _status_of(rows: list[Row]) -> Status:
+    labels = {label for label, _ in rows}
+    return Status.DAMAGED if "mismatch" in labels else Status.UNUSABLE if "error" in labels else Status.INTACT
+
+
+def _describe_data(revision: int, keys: int, version: str) -> str:
+    return f"revision {revision}, {keys} key{'' if keys == 1 else 's'}" + (f", etcd {version}" if version else "")
 
 
 def _unreadable(location: Location, error: OSError) -> list[Row]:
@@ -201,8 +249,7 @@ class _Verifier:
 def _contents(backup: Backup) -> Iterator[Row]:
     manifest = backup.manifest
     yield "backup", f"{manifest.cluster}, taken from {manifest.host} at {manifest.taken_at:%Y-%m-%dT%H:%M:%SZ}"
-    keys = f"{manifest.keys} key{'' if manifest.keys == 1 else 's'}"
-    yield "snapshot", f"revision {manifest.revision}, {keys}, etcd {manifest.etcd_version}"
+    yield "snapshot", _describe_data(manifest.revision, manifest.keys, manifest.etcd_version)
     for host in manifest.missing:
         yield "note", f"The configuration of {host} was not saved in this backup."
     if manifest.v2_error:
