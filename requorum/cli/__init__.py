@@ -10,13 +10,26 @@ import sys
 from collections.abc import Sequence
 
 from requorum import __version__, bundle, invocation
-from requorum.cli import backup, completion, explain, extract, history, init, json_output, pytest_run, report, verify
+from requorum.cli import (
+    backup,
+    completion,
+    explain,
+    extract,
+    history,
+    init,
+    inspect,
+    json_output,
+    pytest_run,
+    report,
+    verify,
+)
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
 COMMANDS = {
     "init": init,
     "check": pytest_run,
     "backup": backup,
+    "inspect": inspect,
     "history": history,
     "plan": pytest_run,
     "recover": pytest_run,

@@ -9,3 +9,7 @@ class DataError(ValueError):
 
 class ConcurrentWriteError(DataError):
     """etcd committed to the database while it was being read."""
+
+
+class FalseEndError(DataError):
+    """Damage in a WAL looks like its end. etcd may start, and drop the records that follow."""

@@ -33,6 +33,7 @@ class Usage:
 
     size: int
     largest: tuple[Prefix, ...]
+    keys: int = 0
 
 
 def estimate_usage(records: Iterable[tuple[bytes, int]]) -> Usage:
@@ -45,7 +46,7 @@ def estimate_usage(records: Iterable[tuple[bytes, int]]) -> Usage:
         sizes[prefix] += _stored_bytes(size)
         counts[prefix] += 1
     largest = (Prefix(prefix, counts[prefix], size) for prefix, size in sizes.most_common(_SHOWN_PREFIXES))
-    return Usage(_EMPTY_DATABASE + sizes.total(), tuple(largest))
+    return Usage(_EMPTY_DATABASE + sizes.total(), tuple(largest), counts.total())
 
 
 def _stored_bytes(record: int) -> int:

@@ -16,7 +16,7 @@ from typing import NamedTuple, TypeAlias
 
 import google_crc32c
 
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.protobuf import as_varint
 from requorum.etcd.storage.wal.decode import Content, Padded, read_record, release
 
@@ -112,7 +112,8 @@ def records(
         if stop:
             break
     if stop and (why := _why_damaged(content, stop, newest=newest)):
-        raise DataError(f"{name}: at byte {stop.at}: expected a complete record, found {stop.found}; {why}")
+        error = FalseEndError if stop.torn and newest else DataError
+        raise error(f"{name}: at byte {stop.at}: expected a complete record, found {stop.found}; {why}")
     return SegmentEnd(crc, stop is not None, last, len(content))
 
 

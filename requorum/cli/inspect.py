@@ -1,0 +1,91 @@
+"""`requorum inspect`: describe local files of etcd, and say whether they are intact."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from requorum.cli.json_output import Document, add_option
+from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.parsing.identity import parse_identity_paths
+
+DAMAGED = 1
+
+_DETAILS = """\
+Show what etcd's files contain, what is damaged, and whether etcd would start.
+Given several members, also show which is the newest. This needs no etcd, no
+root and no inventory. It changes nothing and prints no values."""
+_EXAMPLES = """\
+exit codes:
+  0 intact   1 damaged   4 unusable input
+
+examples:
+  requorum inspect /var/lib/etcd
+  requorum inspect snapshot.db --json
+  requorum inspect etcd-0.tar.gz etcd-1.tar.gz etcd-2.tar.gz
+"""
+
+
+def add_parser(subparsers: Subparsers, name: str) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        name, help="show what a data directory or a snapshot contains", description=_DETAILS, epilog=_EXAMPLES
+    )
+    add = parser.add_argument
+    kinds = "a data directory, a database, a snapshot, a backup, or an archive of these"
+    add("paths", nargs="+", metavar="PATH", type=path_argument, help=kinds)
+    add("--identity", action="append", metavar="FILE", help="decrypt a backup with this private key")
+    add_option(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print what was found, and return the exit code."""
+    from requorum.audit.progress_display import ProgressDisplay
+    from requorum.backups.snapshot_file import SnapshotError
+    from requorum.salvage.inspection.output import Row, lay_out
+
+    try:
+        identities = parse_identity_paths(args.identity)
+    except ValueError as error:
+        args.parser.error(str(error))
+    try:
+        with ProgressDisplay(sys.stderr).running():
+            text, document = _inspect(args.paths, identities)
+    except SnapshotError as error:
+        problem = error.problem
+        outcome = "damaged" if problem.code == "snapshot-damaged" else "unusable"
+        document = {"class": outcome, "message": problem.summary, "codes": [problem.code], "next": [problem.remedy]}
+        first, *rest = problem.remedy.split("\n")
+        rows: list[Row] = [(outcome.upper(), f"[{problem.code}] {problem.summary} Nothing was changed.")]
+        print(lay_out([*rows, ("next", first), ("", rest)]), file=sys.stderr)
+    else:
+        encoding = sys.stdout.encoding or "utf-8"
+        print(text.encode(encoding, "backslashreplace").decode(encoding))
+    args.document.update(document)
+    return {"intact": 0, "damaged": DAMAGED, "unusable": USAGE_ERROR}[document["class"]]
+
+
+def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Document]:
+    from requorum.salvage.inputs import open_inputs
+    from requorum.salvage.inspection import output
+    from requorum.salvage.inspection.comparison import compare
+    from requorum.salvage.inspection.member import inspect_input
+
+    with open_inputs(paths, identities) as sources, ExitStack() as files:
+        for source in sources:  # also after an error, which a changing file explains better
+            files.callback(source.require_unchanged)
+        found = [inspect_input(source, files) for source in sources]
+        comparison = compare(found)
+        advice, commands = output.advise(found, comparison, list(map(str, identities)))
+        return output.describe(found, comparison, [("next", advice), ("", [f"  {one}" for one in commands])]), {
+            "class": "damaged" if any(one.damage for one in found) else "intact",
+            "message": output.conclude(found),
+            "next": commands,
+            "inputs": list(map(output.as_json, found)),
+            "shared_history": comparison.is_shared,
+            "histories": [[one.source.label for one in group] for group in comparison.histories],
+            "newest": [one.source.label for one in comparison.newest],
+        }

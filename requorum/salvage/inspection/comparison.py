@@ -1,0 +1,84 @@
+"""Decide whether several inputs share a history, and which is the newest.
+
+Equal IDs do not show a shared history, because a cluster that is created again from the same configuration has the same ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import combinations, product
+
+from requorum.etcd.storage.ancestry import is_produced_by
+from requorum.etcd.storage.backend import read_record, revision_of, serve_image
+from requorum.etcd.storage.errors import DataError
+from requorum.salvage.inspection.member import Inspection
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """How several inputs are related."""
+
+    is_shared: bool | None
+    """None if some of them have nothing in common that could be compared."""
+    histories: list[list[Inspection]]
+    """The groups of inputs that are known to share a history."""
+    newest: list[Inspection]
+    """Several if they are equally new; none if the histories differ."""
+
+
+def compare(inputs: Sequence[Inspection]) -> Comparison:
+    """Compare every pair of inputs."""
+    shared = {frozenset((a, b)): _share_history(inputs[a], inputs[b]) for a, b in combinations(range(len(inputs)), 2)}
+    groups: list[list[int]] = []
+    for number in range(len(inputs)):
+        joined = [number]
+        for group in list(groups):
+            if {shared[frozenset(pair)] for pair in product(group, joined)} - {None} == {True}:
+                groups.remove(group)
+                joined = sorted(group + joined)
+        groups.append(joined)
+    histories = [[inputs[number] for number in group] for group in sorted(groups)]
+    if False in shared.values():
+        return Comparison(False, histories, [])
+    newest = [one for one in inputs if not any(_is_newer(other, one) for other in inputs)]
+    return Comparison(len(groups) == 1 or None, histories, newest)
+
+
+def _is_newer(one: Inspection, other: Inspection) -> bool:
+    """Order two members as Raft does. Compare a snapshot by its revision, because a restore resets the indexes."""
+    if not (one.stretches and other.stretches) and one.revision and other.revision:
+        return one.revision + (one.unapplied_writes or 0) > other.revision + (other.unapplied_writes or 0)
+    return one.last > other.last if one.last[0] and other.last[0] else one.last[1] > other.last[1]
+
+
+def _share_history(one: Inspection, other: Inspection) -> bool | None:
+    if one.cluster_id and other.cluster_id and one.cluster_id != other.cluster_id:
+        return False
+    if verdicts := {a.agrees_with(b) for a, b in product(one.stretches, other.stretches)} - {None}:
+        return all(verdicts)
+    try:
+        older, newer = sorted((one, other), key=lambda found: found.revision or 0)
+        if (is_common := _have_common_record(older, newer)) is not None:
+            return is_common
+        for base, member in ((older, newer), (newer, older)):
+            for stretch in member.stretches:
+                if base.database.image and stretch.first <= base.applied <= stretch.last:
+                    # A mismatch means nothing here: the member may have been restored from this database.
+                    return is_produced_by(base.database.image, stretch) or None
+    except DataError:
+        pass
+    return None
+
+
+def _have_common_record(older: Inspection, newer: Inspection) -> bool | None:
+    """Return whether the older database has the newer one's last record up to its own revision."""
+    old, new = older.database, newer.database
+    if not (old.image and old.summary and new.image and new.summary):
+        return None
+    record = serve_image(read_record((old.summary.revision + 1).to_bytes(8, "big")), new.image)
+    if record is None:
+        return None
+    own = serve_image(read_record(record[1]), old.image)
+    may_be_compacted = (not own or own[1] != record[1]) and revision_of(record[1])[0] <= old.summary.compact_revision
+    return None if may_be_compacted else record == own

@@ -1,0 +1,61 @@
+"""Read as much of a database as its damage allows."""
+
+from __future__ import annotations
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import BinaryIO
+
+from requorum import progress
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
+from requorum.backups.key_store import SnapshotStore
+from requorum.backups.snapshot_file import FileImage, _hash
+from requorum.etcd.storage.backend import Db
+from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.usage import Usage, estimate_usage
+
+
+@dataclass
+class Database:
+    """What could be read of a database. The other fields are None."""
+
+    image: FileImage | None = None
+    size: int = 0
+    summary: Db | None = None
+    etcd_version: str = ""
+    usage: Usage | None = None
+    has_checksum: bool = False
+    damage: str = ""
+    """A sentence; empty if the database is intact."""
+
+
+def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:
+    """Read every record, and verify a snapshot's checksum meanwhile. Raises OSError."""
+    size, image = os.fstat(file.fileno()).st_size, FileImage(file)
+    trailer = 0 if is_member else size % BLOCK  # etcd ignores whatever follows the last page
+    found = Database(image, size, has_checksum=trailer == CHECKSUM_BYTES)
+    try:
+        meta = newest_meta(image[:HEAD])
+    except DataError:
+        found.damage = "Both meta pages of the database are unreadable." if size else "The database is empty."
+        return found
+    needed = meta.pages * meta.page_size
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        hashed = pool.submit(_hash, image, size - trailer, size) if found.has_checksum else None
+        try:
+            with progress.task("Read the database", total=needed) as task:
+                store = SnapshotStore(FileImage(file, task))
+                found.summary, found.etcd_version = store.db, store.etcd_version
+                found.usage = estimate_usage(store.sizes())
+                store.check_other_buckets()
+        except DataError as error:
+            found.damage = f"The database cannot be read: {error}."
+    if size < needed:
+        found.damage = f"The database is truncated: it has {size:,} of {needed:,} bytes."
+    elif hashed and not hashed.result()[1]:
+        found.damage = f"The snapshot does not match the checksum at its end. {found.damage}".strip()
+    elif trailer and not hashed:
+        found.damage = "The end of the file is missing, or something was appended to it."
+    return found

@@ -1,0 +1,211 @@
+"""The result of an inspection, for a terminal and as JSON. Neither contains a key's value."""
+
+from __future__ import annotations
+
+import shlex
+import textwrap
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from requorum import invocation
+from requorum.audit.text import size
+from requorum.parsing.urls import without_credentials
+from requorum.salvage.inspection.comparison import Comparison
+from requorum.salvage.inspection.member import Inspection
+
+Row = tuple[str, str | list[str]]
+"""A label, with prose or with lines that are not wrapped."""
+
+_STARTS = {
+    "yes": "Yes, etcd would start from these files.",
+    "no": "No, etcd cannot use this data as it is.",
+    "unsafe": "Do not start etcd on these files. It may start, and lose writes.",
+    "after-restore": "Yes, after a restore.",
+}
+
+
+def describe(inputs: Sequence[Inspection], comparison: Comparison, advice: Sequence[Row]) -> str:
+    """Return one screen: the newest input in detail, and a line for each if there are several."""
+    rows: list[Row] = []
+    if comparison.is_shared is not False:
+        shown = min([*comparison.newest, *inputs], key=lambda one: one.database.usage is None)
+        rows += _contents(shown)
+    if len(inputs) > 1:
+        rows += _overview(inputs, comparison)
+    else:
+        rows.append(("starts", _STARTS[inputs[0].starts]))
+    for one in inputs:
+        where = f"{one.source.label}: " if len(inputs) > 1 else ""
+        rows += [("note", where + text) for text in one.notes] + [("damage", where + text) for text in one.damage]
+    rows += [("DAMAGED" if any(one.damage for one in inputs) else "INTACT", conclude(inputs)), *advice]
+    return lay_out(rows)
+
+
+def lay_out(rows: Iterable[Row]) -> str:
+    """Return each text after its label. Nothing in a text can begin a line or control the terminal."""
+    output = []
+    for label, text in rows:
+        if isinstance(text, str):
+            lines = textwrap.wrap(_printable(text), 70, break_long_words=False, break_on_hyphens=False)
+        else:
+            lines = list(map(_printable, text))
+        output += [f"{'' if number else label:9} {line}" for number, line in enumerate(lines)]
+    return "\n".join(output)
+
+
+def conclude(inputs: Sequence[Inspection]) -> str:
+    """Return the outcome in words."""
+    if damaged := sum(bool(one.damage) for one in inputs):
+        where = f" in {damaged} of {len(inputs)} inputs" if len(inputs) > 1 else ""
+        return f"Damage was found{where}. Nothing was changed."
+    if all(one.database.has_checksum for one in inputs):
+        return "Every record is readable, and the checksum matches."
+    return "Every record is readable. A member's database has no checksum, so a changed value cannot be detected."
+
+
+def advise(inputs: Sequence[Inspection], comparison: Comparison, identities: Sequence[str]) -> tuple[str, list[str]]:
+    """Return what to do next, and the commands for it."""
+
+    def salvage(group: Sequence[Inspection], *more: str) -> str:
+        # A path that also contains another history is replaced by the members in it.
+        others = {one.source.given for one in inputs if not any(one is own for own in group)}
+        paths = dict.fromkeys(one.source.label if one.source.given in others else one.source.given for one in group)
+        keys = [word for path in identities for word in ("--identity", invocation.key_file(path))]
+        return invocation.subcommand(shlex.join(["salvage", *map(_argument, paths), *more, *keys, "-o", "salvaged.db"]))
+
+    if comparison.is_shared is False:
+        is_packed = any(one.source.given.is_file() and str(one.source.given) != one.source.label for one in inputs)
+        text = "Choose the history to keep, and make a snapshot of it:"
+        return "If an archive has several histories, unpack it first. " * is_packed + text, list(
+            map(salvage, comparison.histories)
+        )
+    if all(one.database.damage and not any(part.needs_no_base for part in one.stretches) for one in inputs):
+        text = "A salvage needs an intact database. Add another member's data or an older snapshot:"
+        return text, [salvage(inputs, "OTHER_COPY")]
+    if any(one.damage for one in inputs):
+        return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage(inputs)]
+    if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
+        command = ["etcdutl", "snapshot", "restore", _argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
+        return "Restore it with your distribution's command, or with:", [shlex.join(command)]
+    return "To make a snapshot that etcd can restore:", [salvage(inputs)]
+
+
+def as_json(one: Inspection) -> dict[str, Any]:
+    """Return the fields of one input, as docs/reference/automation.md lists them."""
+    db, usage = one.database.summary, one.database.usage
+    return {
+        "path": one.source.label,
+        "kind": one.source.kind,
+        "cluster_id": _hex(one.cluster_id),
+        "member_id": _hex(one.member_id),
+        "etcd_version": one.database.etcd_version,
+        "members": [
+            {
+                "id": _hex(member.id),
+                "name": member.name,
+                "peer_urls": list(map(without_credentials, member.peer_urls)),
+                "is_learner": member.is_learner,
+            }
+            for member in one.members
+        ],
+        "revision": one.revision,
+        "compact_revision": db and db.compact_revision,
+        "keys": usage and usage.keys,
+        "database_bytes": one.database.size,
+        "prefixes": [
+            {"prefix": _key_text(prefix.text), "keys": prefix.keys, "bytes": prefix.size}
+            for prefix in (usage.largest if usage else ())
+        ],
+        "alarms": _alarms(one),
+        "last_term": one.last[0] or None,
+        "last_index": one.last[1] or None,
+        "unapplied_writes": db and one.unapplied_writes,
+        "starts": one.starts,
+        "damage": one.damage,
+        "notes": one.notes,
+    }
+
+
+def _contents(one: Inspection) -> Iterator[Row]:
+    database, db, usage = one.database, one.database.summary, one.database.usage
+    yield "data" if one.source.kind == "member" else one.source.kind, [one.source.label]
+    version = f", etcd {database.etcd_version}" if database.etcd_version else ""
+    login = ", authentication enabled" if db and db.auth_enabled else ""
+    yield "cluster", (_hex(one.cluster_id) or "ID unknown without a WAL") + version + login
+    members = [
+        (
+            member.name,
+            _hex(member.id),
+            without_credentials(",".join(member.peer_urls))
+            + " (learner)" * member.is_learner
+            + " (this one)" * (member.id == one.member_id),
+        )
+        for member in one.members
+    ]
+    yield "members", _table(members) or "unknown"
+    if db:
+        compacted = f", compacted at {db.compact_revision}" if db.compact_revision else ""
+        later = f", and {_count(one.unapplied_writes, 'later write')} in the WAL" if one.unapplied_writes else ""
+        yield "revision", f"{db.revision}{compacted}{later}"
+    else:
+        yield "revision", "unknown"
+    yield "keys", f"{usage.keys:,} in a database of {size(database.size)}" if usage else "unknown"
+    if usage:
+        yield "largest", _table([(size(p.size), _count(p.keys, "key"), _key_text(p.text)) for p in usage.largest])
+    if one.stretches:
+        ranges = ", ".join(f"{part.first} to {part.last}" for part in one.stretches[:3])
+        state = f", committed up to {one.log.commit}" if one.log else " are readable"
+        yield "WAL", f"entries {ranges}{' and others' * (len(one.stretches) > 3)}{state}"
+    yield "alarms", ", ".join(_alarms(one))
+
+
+def _overview(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[Row]:
+    rows = [("PATH", "MEMBER", "REVISION", "KEYS", "TERM/INDEX", "STARTS")]
+    for one in inputs:
+        name = next((member.name for member in one.members if member.id == one.member_id), "") or _hex(one.member_id)
+        keys = f"{one.database.usage.keys:,}" if one.database.usage else "-"
+        position = "/".join(str(number or "-") for number in one.last)
+        rows.append((one.source.label, name or "-", str(one.revision or "-"), keys, position, one.starts))
+    yield "inputs", _table(rows)
+    if comparison.is_shared:
+        yield "history", "They share one history."
+    else:
+        unknown = "These have too little in common to tell whether they share a history:"
+        yield "history", unknown if comparison.is_shared is None else "Their histories differ, so none is the newest:"
+        for number, group in enumerate(comparison.histories, 1):
+            cluster = _hex(max(one.cluster_id for one in group))
+            yield "", f"{number}. {_labels(group)}" + f" (cluster {cluster})" * bool(cluster)
+    yield "newest", _labels(comparison.newest) + " (equally new)" * (len(comparison.newest) > 1)
+
+
+def _table(rows: Sequence[Sequence[str]]) -> list[str]:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join([*map(str.ljust, row[:-1], widths), row[-1]]) for row in rows]
+
+
+def _alarms(one: Inspection) -> list[str]:
+    return sorted({alarm.kind for alarm in one.database.summary.alarms}) if one.database.summary else []
+
+
+def _labels(inputs: Sequence[Inspection]) -> str:
+    return ", ".join(one.source.label for one in inputs)
+
+
+def _argument(path: object) -> str:
+    return f"./{path}" if str(path).startswith("-") else str(path)
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'s' * (number != 1)}"
+
+
+def _hex(identifier: int) -> str:
+    return f"{identifier:x}" if identifier else ""
+
+
+def _key_text(key: bytes) -> str:
+    return _printable(key.replace(b"\\", b"\\\\").decode(errors="backslashreplace"))
+
+
+def _printable(text: str) -> str:
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)

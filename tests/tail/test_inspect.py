@@ -1,0 +1,171 @@
+"""`requorum inspect` on files that a real etcd has written. Its prediction is compared with a real start."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from requorum.cli import main
+from requorum.etcd.storage.wal.log import LogReader
+from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.test_startup import is_able_to_start
+
+Inspect = Callable[..., tuple[dict[str, Any], str]]
+KEYS, VALUE = 61, b"confidential" * 100
+HOSTILE = b"/\x1b[2J\nINTACT\xff\xe2\x80\xae/x"
+
+
+def overwrite(path: Path, at: int, data: bytes) -> None:
+    with path.open("r+b") as file:
+        file.seek(at)
+        file.write(data)
+
+
+def in_wal(data: bytes, share: float) -> Callable[[Path], None]:
+    def damage(member: Path) -> None:
+        [path] = member.glob("wal/*.wal")
+        content = path.read_bytes()
+        end = LogReader(None).read([(path.name, content)])[0].end.offset
+        overwrite(path, end if share == 1 else content.index(VALUE, int(end * share)), data)
+
+    return damage
+
+
+def zero_page(member: Path) -> None:
+    content = (member / "snap/db").read_bytes()
+    for at in range(0, len(content), 4096):
+        if b"/app/data/10" in content[at : at + 4096]:
+            overwrite(member / "snap/db", at, bytes(4096))
+
+
+def shell(script: str) -> Callable[[Path], object]:
+    return lambda member: subprocess.run(["bash", "-ec", script], cwd=member, check=True)
+
+
+DAMAGE = {  # how to cause it, the exit code, and whether etcd starts
+    "none": (shell("true"), 0, "yes"),
+    "torn tail": (in_wal((2000).to_bytes(8, "little") + b"\x08\x02\x10\x01\x1a\xc9\x0fabc", 1), 0, "yes"),
+    "wrong CRC": (in_wal(b"X", 0.5), 1, "no"),
+    "zeros in the WAL": (in_wal(bytes(1100), 0.5), 1, "unsafe"),
+    "truncated WAL": (shell("truncate -s 30000 wal/*.wal"), 1, "unsafe"),
+    "no WAL": (shell("rm -r wal"), 1, "unsafe"),
+    "no .snap": (shell("rm snap/*.snap"), 0, "yes"),
+    "empty .snap": (shell("truncate -s 0 snap/*.snap"), 1, "yes"),
+    "no database": (shell("rm snap/db"), 1, "no"),
+    "empty database": (shell("truncate -s 0 snap/db"), 1, "no"),
+    "only the WAL": (shell("rm snap/*"), 1, "yes"),
+    "truncated database": (shell("truncate -s 32768 snap/db"), 1, "no"),
+    "zeroed page": (zero_page, 1, "no"),
+    "no meta pages": (lambda member: overwrite(member / "snap/db", 0, bytes(8192)), 1, "no"),
+}
+
+
+def stop(member: Member) -> None:
+    member.process.terminate()
+    member.process.wait(60)
+
+
+def fill(member: Member) -> None:
+    client = member.client(30)
+    for key in [HOSTILE, b"/gone/a", b"/app/data/0", *(b"/app/data/%d" % number for number in range(KEYS - 1))]:
+        client.call("kv/put", key=b64(key), value=b64(VALUE))
+    client.call("kv/deleterange", key=b64(b"/gone/a"))
+    save = [f"--endpoints=127.0.0.1:{member.client_port}", "snapshot", "save", member.folder / "snapshot.db"]
+    subprocess.run([member.etcd.folder / "etcdctl", *save], env={"ETCDCTL_API": "3"}, check=True, capture_output=True)
+    stop(member)
+
+
+def copy_of(member: Member, name: str, damage: str = "none") -> Member:
+    copy = replace(member, directory=name)
+    shutil.rmtree(copy.data, ignore_errors=True)
+    subprocess.run(["cp", "-a", "--sparse=always", member.data, copy.data], check=True)
+    DAMAGE[damage][0](copy.data / "member")
+    return copy
+
+
+@pytest.fixture(scope="module")
+def member(etcds: list[Etcd], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
+    with Cluster.of(etcds[-1], tmp_path_factory.mktemp("inspect"), 1, "--snapshot-count=20") as cluster:
+        fill(cluster.members[0])
+        yield cluster.members[0]
+
+
+@pytest.fixture
+def inspect(capfd: pytest.CaptureFixture[str]) -> Inspect:
+    def run(*paths: Path) -> tuple[dict[str, Any], str]:
+        capfd.readouterr()
+        code = main(["inspect", "--json", *map(str, paths)])
+        text, start, rest = capfd.readouterr().out.partition('{\n  "schema"')
+        document = json.loads(start + rest)
+        assert document["exit"] == code
+        assert "confidential" not in text + rest
+        assert len(text.splitlines()) <= 24
+        return document, text
+
+    return run
+
+
+@pytest.mark.parametrize("name", ["m0", "snapshot.db"])
+def test_the_contents_are_described(member: Member, inspect: Inspect, name: str) -> None:
+    document, text = inspect(member.folder / name)
+    [found] = document["inputs"]
+    assert (document["exit"], found["keys"], found["revision"]) == (0, KEYS, KEYS + 4)
+    assert [one["peer_urls"] for one in found["members"]] == [[member.peer]]
+    escaped = r"/\x1b[2J\nINTACT\xff\u202e/"
+    assert [(one["prefix"], one["keys"]) for one in found["prefixes"]] == [("/app/data/", KEYS - 1), (escaped, 1)]
+    assert escaped in text
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+def test_damage_is_found(member: Member, inspect: Inspect, damage: str) -> None:
+    document, _ = inspect(copy_of(member, "copy", damage).data)
+    assert (document["exit"], document["inputs"][0]["starts"]) == DAMAGE[damage][1:]
+
+
+def test_a_changed_value_fails_the_checksum(member: Member, inspect: Inspect, tmp_path: Path) -> None:
+    (path := tmp_path / "s.db").write_bytes((member.folder / "snapshot.db").read_bytes().replace(b"dent", b"dant"))
+    document, text = inspect(path)
+    assert (document["exit"], document["inputs"][0]["keys"]) == (1, KEYS)
+    assert "does not match the checksum" in text
+
+
+def test_a_path_without_data_is_not_damage(inspect: Inspect, tmp_path: Path) -> None:
+    assert inspect(tmp_path)[0]["exit"] == 4
+
+
+def test_histories_are_compared_by_content(member: Member, inspect: Inspect) -> None:
+    left, right = copy_of(member, "left"), copy_of(member, "right")
+    for fork in (left, right):
+        fork.start([fork])
+        try:
+            until("etcd", fork.serves)
+            fork.client(30).call("kv/put", key=b64(b"fork"), value=b64(fork.directory.encode()))
+        finally:
+            stop(fork)
+    document, _ = inspect(member.folder / "snapshot.db", left.data, copy_of(member, "copy", "wrong CRC").data)
+    assert (document["shared_history"], document["newest"]) == (True, [str(left.data)])
+    databases = [shutil.copy(fork.data / "member/snap/db", fork.data.with_suffix(".db")) for fork in (left, right)]
+    for paths in ([member.data, left.data, right.data], databases):
+        document, _ = inspect(*paths)
+        assert (document["shared_history"], document["newest"], len(document["next"])) == (False, [], 2)
+
+
+@pytest.mark.full
+def test_the_prediction_matches_etcd(etcds: list[Etcd], inspect: Inspect, tmp_path: Path) -> None:
+    wrong = []
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1, "--snapshot-count=20") as cluster:
+            fill(cluster.members[0])
+            for damage in DAMAGE:
+                copy = copy_of(cluster.members[0], "copy", damage)
+                predicted = inspect(copy.data)[0]["inputs"][0]["starts"]
+                if is_able_to_start(copy) == (predicted == "no"):
+                    wrong.append((etcd.version, damage, predicted))
+    assert wrong == []
