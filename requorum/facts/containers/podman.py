@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.quadlet import DIRECTORIES
-from requorum.facts.deployment.offline import advise_salvage
-from requorum.problems import Problem
 
 QUADLET_FILES = rf"""
 podman_files() {{  # prints the files of Podman that unit file $1 depends on
@@ -40,14 +38,3 @@ ROOTLESS = r"""
   grep -lszE "(Image=[^[:space:]]*|podman (run|start) .*)etcd" "${files[@]}"' | sed 's/^/rootless=/'
 """
 """Shell: prints the users' own files that run etcd with Podman."""
-
-
-def rootless(host: str, evidence: str) -> Problem:
-    """Return the refusal of an etcd that a user other than root runs with Podman."""
-    return Problem(
-        "runtime-unsupported",
-        host,
-        f"etcd is run by rootless Podman ({evidence}). Requorum supports Podman only when root runs it.",
-        "Follow etcd's own disaster recovery guide as that user. `podman unshare` gives access to the data.\n"
-        + advise_salvage(),
-    )

@@ -157,3 +157,14 @@ def _undescribed(host: str, evidence: str, containers: Sequence[Container]) -> P
         "Requorum can recover it once a Compose file, a Quadlet `.container` file or a unit with `docker run` or "
         f"`podman run` describes it, with the same data.\n{_OTHER_UNIT}",
     )
+
+
+def rootless(host: str, evidence: str) -> Problem:
+    """Return the refusal of an etcd that a user other than root runs with Podman."""
+    return Problem(
+        "runtime-unsupported",
+        host,
+        f"etcd is run by rootless Podman ({evidence}). Requorum supports Podman only when root runs it.",
+        "Follow etcd's own disaster recovery guide as that user. `podman unshare` gives access to the data.\n"
+        + advise_salvage(),
+    )

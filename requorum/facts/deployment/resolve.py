@@ -31,11 +31,11 @@ from requorum.facts.containers import compose_project
 from requorum.facts.containers import docker as containers
 from requorum.facts.containers.docker import DOCKER
 from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.containers.podman import rootless
 from requorum.facts.deployment import compose_settings, container_engine
 from requorum.facts.deployment.config_files import paths_of
 from requorum.facts.deployment.discovery import USUAL_DATA, Candidate, Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
+from requorum.facts.deployment.foreign import rootless
 from requorum.facts.deployment.offline import advise_salvage
 from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
