@@ -19,7 +19,7 @@ DIRECTORY = "etcd-scratch-replay"
 """The working directory in the backup directory. It has one name, so that a later run removes a killed run's."""
 RESULT = "replayed.db"
 
-_FLAGS = "--quota-backend-bytes=-1 --heartbeat-interval 100 --election-timeout 600"
+FLAGS = "--quota-backend-bytes=-1 --heartbeat-interval 100 --election-timeout 600"
 """etcd raises a lease's TTL to 1.5 election timeouts. That is less than a second here, so no TTL changes."""
 
 
@@ -63,7 +63,7 @@ def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, 
 work=$(readlink -m {quote(str(work))}) owner={quote(facts.conf.data_dir)}/.
 [ -d "$owner" ] || owner=/
 run_etcd() {{
-{sandbox.run_to_end(_FLAGS)}
+{sandbox.run_to_end(FLAGS)}
 }}
 replay() {{
 {sandbox.prepare('"$work/sandbox"', '"$owner"', version, seconds)}

@@ -161,7 +161,7 @@ def test_the_bucket_is_asked_only_if_writes_would_be_lost(
     shutil.copy(one.snapshot.local_path, tmp_path / "stored.db")
     stored = [found for found in search.search_control_node(tmp_path, "prod") if found.source.endswith("stored.db")]
     answers = [([], "The bucket is unreachable."), (stored, "")]
-    monkeypatch.setattr("requorum.engine.replay.bases.search_bucket", lambda _: answers.pop(0))
+    monkeypatch.setattr("requorum.engine.replay.hosts.search_bucket", lambda _: answers.pop(0))
     (hosts.root / DB).unlink()
     assert (hosts.choose().may_lose, len(answers)) == (False, 2)
     spoil(hosts.root / WAL, MARKS[0])

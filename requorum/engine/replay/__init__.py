@@ -1,1 +1,1 @@
-"""Rebuild a snapshot from a base database and WAL entries."""
+"""Fetch the files of a salvage from the hosts, and let a host's etcd replay them."""

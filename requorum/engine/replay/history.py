@@ -9,7 +9,7 @@ from pathlib import Path
 
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.restore.records import find_restored_cluster
-from requorum.engine.replay.sources import Reach, Sources
+from requorum.engine.replay.hosts import HostProvider
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import Surveyor
@@ -18,6 +18,8 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.remote import Remote
 from requorum.remote.etcd_login import EtcdLogin
+from requorum.salvage.reach import Reach
+from requorum.salvage.sources import Sources
 
 _NO_REVISION = Problem(
     "revision-unreachable",
@@ -62,7 +64,7 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
         if not reached:
             return History(unreachable)
         unreachable = [one for one in unreachable if one.name not in lost]
-        sources = Sources(inventory, remotes, reached, reports / inventory.cluster, given)
+        sources = Sources(HostProvider(inventory, remotes, reached, reports / inventory.cluster, given), given)
         cleanup.callback(sources.close)
         try:
             reaches = sources.reachable()

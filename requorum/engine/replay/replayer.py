@@ -11,12 +11,10 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import replace
 
-from requorum import invocation
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.bump import uses_kubernetes
-from requorum.diagnosis.wording import command, lines
+from requorum.engine.replay.hosts import HostProvider
 from requorum.engine.replay.sandbox import replay
-from requorum.engine.replay.sources import Replay, Sources
 from requorum.engine.run import Run
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Replayed, Snapshot, upload_path
@@ -24,11 +22,11 @@ from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.remote import temp_directory
+from requorum.salvage.sandbox import OF_ONE_BASE
+from requorum.salvage.sources import Replay, Sources
 
 _OF_ONE_HOST = ("replay-no-space", "replay-no-memory", "etcd-missing")
 """The problems after which another host is tried."""
-_OF_ONE_BASE = ("replay-failed", "replay-differs", "snapshot-damaged")
-"""Those after which another base is tried."""
 
 
 class Replayer:
@@ -75,7 +73,7 @@ class Replayer:
         try:
             result = self._replay(chosen)
         except SnapshotError as error:
-            if error.problem.code in _OF_ONE_BASE:
+            if error.problem.code in OF_ONE_BASE:
                 self._try_other_base(sources, chosen, asked, error)
             elif _needs_etcd(chosen):  # Otherwise the restore's own trial, which needs less room, decides.
                 self._result = error
@@ -117,23 +115,13 @@ class Replayer:
         return self._later
 
     def _try_other_base(self, sources: Sources, failed: Replay, asked: Replayed, error: SnapshotError) -> None:
-        """Take another way to the same revision. The fault may be the host's, so an earlier revision is only offered."""
-        self._result = error
-        if failed.base is None or asked.restore:
-            return
-        sources.exclude(failed.base, f"etcd failed on {failed.base.label} in a sandbox.")
         try:
-            other = sources.choose(asked.target)
+            other = sources.choose_other(failed, asked.target, error)
         except SnapshotError as refusal:
-            offer = refusal.problem.remedy
+            self._result = refusal
         else:
-            if other.revision == failed.revision:
-                self._result = self._adopt(sources, other, asked)
-                self.carry_out()
-                return
-            earlier = invocation.command("recovery", to_revision=str(other.revision))
-            offer = lines(f"Without {failed.base.label}, revision {other.revision} can be reached:", command(earlier))
-        self._result = SnapshotError(replace(error.problem, remedy=lines(error.problem.remedy, offer)))
+            self._result = self._adopt(sources, other, asked)
+            self.carry_out()
 
     def _adopt(self, sources: Sources, chosen: Replay, asked: Replayed) -> Snapshot:
         predicted = self._predict(chosen, asked, sources.highest_revision)
@@ -147,7 +135,7 @@ class Replayer:
     def _open_sources(self, given: Snapshot | None, without: Collection[str] = ()) -> Sources:
         run = self._run
         hosts = [facts for name, facts in run.reached.items() if name not in without]
-        sources = Sources(run.inventory, run.remotes, hosts, run.folder.parent, given)
+        sources = Sources(HostProvider(run.inventory, run.remotes, hosts, run.folder.parent, given), given)
         self._cleanup.callback(sources.close)
         return sources
 

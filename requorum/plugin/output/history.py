@@ -13,7 +13,7 @@ from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
 
 if TYPE_CHECKING:
-    from requorum.engine.replay.sources import Reach
+    from requorum.salvage.reach import Reach
 
 _SHOWN_BYTES = 200
 _NO_PRESENT = (

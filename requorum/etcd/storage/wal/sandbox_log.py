@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import BinaryIO
 
@@ -48,17 +48,24 @@ class SandboxLog:
     """The members that they added, changed or removed."""
 
 
-def write_sandbox_log(file: BinaryIO, entries: Iterable[Entry], *, is_restored: bool) -> SandboxLog:
+def is_replayed(entry: Entry) -> bool:
+    """Return whether an entry may change keys, leases, users or alarms. Raises DataError if it is malformed."""
+    return not entry.type and bool(entry.data) and _ABOUT_THE_CLUSTER.isdisjoint(parse(entry.data).repeated)
+
+
+def write_sandbox_log(
+    file: BinaryIO, entries: Iterable[Entry], *, is_restored: bool, peers: Mapping[str, str] = PEERS
+) -> SandboxLog:
     """Write the only segment. Raises DataError for a malformed entry.
 
-    `is_restored` says that `snapshot restore` has prepared the data directory. Otherwise that directory is empty.
+    `is_restored` says that `snapshot restore` has prepared the data directory. Otherwise it has no Raft snapshot.
     """
     writer, token = _Writer(file), uuid.uuid4().hex
-    ids = {name: initial_member_id([url], token) for name, url in PEERS.items()}
+    ids = {name: initial_member_id([url], token) for name, url in peers.items()}
     writer.add_record(CRC, b"")
     writer.add_record(METADATA, encode(ids[NAME], initial_cluster_id(ids.values())))
     writer.add_record(SNAPSHOT, encode(0, 0))
-    for name, url in PEERS.items():
+    for name, url in peers.items():
         member = json.dumps({"id": ids[name], "peerURLs": [url], "name": name}).encode()
         writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("add"), ids[name], member))
     if is_restored:
@@ -70,7 +77,7 @@ def write_sandbox_log(file: BinaryIO, entries: Iterable[Entry], *, is_restored: 
         count, last_index = count + 1, entry.index
         if entry.type:
             members.update(one.node_id for one in read_changes(entry.index, entry.term, entry.type, entry.data))
-        elif entry.data and _ABOUT_THE_CLUSTER.isdisjoint(parse(entry.data).repeated):
+        elif is_replayed(entry):
             writer.add_entry(0, entry.data)
     writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("remove"), ids[NAME]))
     file.write(state_record(_TERM, 0, writer.index, writer.crc))

@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.engine.replay.sources import Replay, Sources
+from requorum.engine.replay.hosts import HostProvider
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.state.api import Api
@@ -19,6 +19,7 @@ from requorum.inventory.model import Backup
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.remote.local import LocalRunner
+from requorum.salvage.sources import Replay, Sources
 from tests.unit.builders import DEAF, conf, facts, inventory, machine
 
 
@@ -63,7 +64,10 @@ class FakeHosts:
         remotes = {one.name: FakeRemote(one.name, lambda _: None) for one in hosts}
         backup = Backup(PurePosixPath(self.root / "backup"), to=self.root / "local")
         with closing(
-            Sources(replace(inventory(self.count), backup=backup), remotes, hosts, self.root / "runs", given)
+            Sources(
+                HostProvider(replace(inventory(self.count), backup=backup), remotes, hosts, self.root / "runs", given),
+                given,
+            )
         ) as found:
             yield found
 

@@ -9,7 +9,7 @@ from typing import cast
 import pytest
 
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.engine.replay.sandbox import check_capacity, check_result, replay
+from requorum.engine.replay.sandbox import _HostSandbox, check_capacity, replay
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT, write_sandbox_log
@@ -48,4 +48,5 @@ def test_the_host_needs_room_for_the_copies(disk: int, memory: int, codes: list[
 @pytest.mark.parametrize(("revision", "keys", "differs"), [(9, 4, False), (9, None, False), (8, 4, True), (9, 0, True)])
 def test_the_result_must_equal_the_prediction(revision: int, keys: int | None, differs: bool) -> None:
     result = Snapshot("result", size=1, sha256="", revision=9, key_count=4)
-    assert [one.code for one in check_result(facts(0), result, revision, keys)] == ["replay-differs"] * differs
+    sandbox = _HostSandbox(cast(Remote, None), facts(0), BACKUP)
+    assert [one.code for one in sandbox.check_result(result, revision, keys)] == ["replay-differs"] * differs

@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 
 from requorum import cli, invocation
-from requorum.engine.replay.bases import Base
-from requorum.engine.replay.findings import offer
-from requorum.engine.replay.sources import Reach
 from requorum.etcd.storage.timeline import Termination, read_timeline
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.plugin.output.history import describe_history
+from requorum.salvage.bases import Base
+from requorum.salvage.findings import offer
+from requorum.salvage.reach import Reach
 from tests.unit.etcd.request_writer import deletion, entries, grant, put, revoke
 
 

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 
 from requorum import progress
 from requorum.backups.snapshot_file import FileImage, unreadable
-from requorum.engine.replay.bases import Base, Bases
-from requorum.engine.replay.wals import Wal, Wals
 from requorum.etcd.storage.ancestry import has_bumped_request, is_bumped, is_produced_by
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.timeline import Timeline, read_timeline
 from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.salvage.bases import Base, Bases
+from requorum.salvage.wals import Wal, Wals
 
 
 @dataclass(frozen=True)
@@ -121,7 +121,7 @@ class Linker:
         if verdict is not None:
             return "" if verdict else f"{base.source} has other writes than the WAL {stretch.label}."
         for wal in self._wals.holders_of(stretch):
-            if _is_next_to(base, wal) or (wal.is_current and self._bases.has_newest_record(wal.facts, base.snapshot)):
+            if _is_next_to(base, wal) or (wal.is_current and self._bases.has_newest_record(wal.member, base.snapshot)):
                 return ""
         return f"{base.source} and the WAL {stretch.label} have no write in common, so their histories may differ."
 
@@ -160,9 +160,8 @@ def _before_bump(base: Base, entries: Stretch, later: Sequence[Base]) -> Stretch
 
 
 def _is_next_to(base: Base, wal: Wal) -> bool:
-    snap = wal.facts.conf.snap_dir if wal.is_current else f"{posixpath.dirname(wal.path)}/snap"
     directory, name = posixpath.split(base.source)
-    return directory == f"{wal.facts.name}:{snap}" and (name == "db" or name.endswith(".snap.db"))
+    return directory == wal.snap_label and (name == "db" or name.endswith(".snap.db"))
 
 
 @contextmanager

@@ -8,27 +8,24 @@ S3 is asked last, and only if a backup there could improve the result.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.wording import lines
-from requorum.engine.replay import findings
-from requorum.engine.replay.bases import Base, Bases
-from requorum.engine.replay.reach import Linker, Reach, may_continue, shares_members
-from requorum.engine.replay.wals import ClusterLog, Wals
+from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.stretch import Stretch
-from requorum.facts.host import HostFacts
-from requorum.inventory import Inventory
 from requorum.problems import Problem
-from requorum.remote import LocalDiskFullError, Remote
-
-__all__ = ["Reach", "Replay", "Sources"]
+from requorum.remote import LocalDiskFullError
+from requorum.salvage import findings
+from requorum.salvage.advice import Advice
+from requorum.salvage.bases import Base
+from requorum.salvage.provider import Provider
+from requorum.salvage.reach import Linker, Reach, may_continue, shares_members
+from requorum.salvage.wals import ClusterLog
 
 
 @dataclass(frozen=True)
@@ -69,31 +66,20 @@ class Sources:
     """The databases and WALs from which a cluster can be rebuilt. Nothing is read until it is needed.
 
     Args:
-        runs: The directory that contains this cluster's runs.
         given: The snapshot that the operator named. No other base is then chosen.
     """
 
-    def __init__(
-        self,
-        inventory: Inventory,
-        remotes: Mapping[str, Remote],
-        reached: Iterable[HostFacts],
-        runs: Path,
-        given: Snapshot | None = None,
-    ) -> None:
-        self._inventory, self._hosts, self._cleanup = inventory, list(reached), ExitStack()
+    def __init__(self, provider: Provider, given: Snapshot | None = None) -> None:
+        self._provider, self._members = provider, provider.members
+        self._bases, self._wals, self._advice = provider.bases, provider.wals, provider.advice
         self._given, self._empty = Base.of(given) if given else None, Base()
-        self._bases = Bases(inventory, remotes, self._hosts, runs, self._cleanup)
-        given_ids = given.member_ids if given else frozenset()
-        self._wals = Wals(remotes, self._hosts, str(inventory.backup.directory), self._cleanup, given_ids)
-        version = next(filter(None, (facts.machine.etcd_version for facts in self._hosts)), "")
-        self._linker = Linker(self._bases, self._wals, version)
-        self.highest_revision = max((one.api.status.revision for one in self._hosts if one.api.status), default=0)
+        self._linker = Linker(self._bases, self._wals, provider.version)
+        self.highest_revision = max((one.revision for one in self._members), default=0)
         """The highest revision that the files allow clients to have seen. `choose` raises it."""
 
     def close(self) -> None:
         """Remove the copies."""
-        self._cleanup.close()
+        self._provider.close()
 
     def choose(self, target: int | None) -> Replay:
         """Return the replay that leads to a revision, or to the latest one. Raises SnapshotError and LocalDiskFullError."""
@@ -136,6 +122,25 @@ class Sources:
         if self._may_be_ambiguous(reach, target, log):
             return replace(chosen, notes=(*chosen.notes, findings.describe_ambiguity(target)))
         return chosen
+
+    def choose_other(self, failed: Replay, target: int | None, error: SnapshotError) -> Replay:
+        """Return another way to the same revision after etcd has failed, or raise that error with more advice.
+
+        The fault may be the machine's, so an earlier revision is only offered.
+        """
+        if failed.base is None or self._given:
+            raise error
+        self.exclude(failed.base, f"etcd failed on {failed.base.label} in a sandbox.")
+        try:
+            other = self.choose(target)
+        except SnapshotError as refusal:
+            offer = refusal.problem.remedy
+        else:
+            if other.revision == failed.revision:
+                return other
+            earlier = self._advice.command(other.revision)
+            offer = lines(f"Without {failed.base.label}, revision {other.revision} can be reached:", command(earlier))
+        raise SnapshotError(replace(error.problem, remedy=lines(error.problem.remedy, offer)))
 
     def exclude(self, snapshot: Snapshot, reason: str) -> None:
         """Never choose this base again, for example because etcd has failed on it. `reason` is a sentence."""
@@ -180,13 +185,13 @@ class Sources:
 
     def _require_member_data(self) -> None:
         if not any(base.revision > 1 for base in self._bases.own) and not self._wals.read(math.inf).members:
-            raise _nothing_to_replay([base.fault for base in self._bases.own])
+            raise _nothing_to_replay(self._advice, [base.fault for base in self._bases.own])
 
     def _pairs(self, log: ClusterLog, bases: Sequence[Base]) -> Iterator[tuple[Base, Stretch]]:
         """Yield the bases with the stretches that may continue them, best first. A member's database may stand alone."""
-        newest = sorted(bases, key=lambda base: (not _has_crashed(base), base.index), reverse=True)
+        newest = sorted(bases, key=lambda base: (not (base.owner and base.owner.has_crashed), base.index), reverse=True)
         pairs = [(base, one) for one in log.current for base in newest if may_continue(base, one)]
-        strangers = {wal.facts.name for wal in log.strangers}
+        strangers = {wal.member.name for wal in log.strangers}
         alone = [base for base in newest if base.owner and base.owner.name not in strangers and base.revision > 1]
         pairs += [(base, Stretch()) for base in alone if _may_belong(base, log)]
         yield from sorted(pairs, key=lambda pair: pair[1].last if pair[1] else pair[0].index, reverse=True)
@@ -242,7 +247,7 @@ class Sources:
 
     def _may_be_ambiguous(self, reach: Reach, target: int, log: ClusterLog) -> bool:
         """Return whether data from before a restore had reached a revision that is now taken from the present history."""
-        is_restored = any(one.may_be_restored for one in log.current) or any(one.restored_by for one in self._hosts)
+        is_restored = any(one.may_be_restored for one in log.current) or any(one.is_restored for one in self._members)
         if self._given or not reach.is_current or not is_restored:
             return False
         return any(base.revision >= target and not _may_belong(base, log) for base in self._bases.copies)
@@ -259,15 +264,8 @@ class Sources:
         return max(newer, key=lambda base: base.revision, default=None)
 
     def _losses(self, reach: Reach, revision: int, log: ClusterLog) -> tuple[str, ...]:
-        listed = (
-            facts.data.members
-            for facts in self._hosts
-            if facts.data and facts.data.log and not facts.data.membership_conflict
-        )
-        voters = max(
-            [len(self._inventory.etcd.hosts), *(sum(not one.is_learner for one in members) for members in listed)]
-        )
-        return tuple(findings.describe_losses(reach, revision, log, self._bases.own, self._hosts, voters))
+        voters, wals = self._provider.find_voters(log)
+        return tuple(findings.describe_losses(reach, revision, log, self._bases.own, self._members, voters, wals))
 
     def _replay(self, reach: Reach, revision: int, log: ClusterLog) -> Replay:
         timeline, base = reach.timeline, reach.base
@@ -275,7 +273,7 @@ class Sources:
         ends = [(one.revision, one.index) for one in self._bases.own if one.index]
         for reached, index in [*ends, (timeline.last_revision, reach.last_index)]:  # an entry adds at most one
             self.highest_revision = max(self.highest_revision, reached + max(0, log.last_index - index))
-        hosts = [*(wal.facts for wal in self._wals.holders_of(entries)), *filter(None, [base.owner]), *self._hosts]
+        hosts = [*(wal.member for wal in self._wals.holders_of(entries)), *filter(None, [base.owner]), *self._members]
         losses = self._losses(reach, revision, log)
         if base in self._linker.mismatches:
             losses += ("The WAL does not match the database, so the writes that only the WAL has are lost.",)
@@ -302,7 +300,7 @@ class Sources:
         mismatches = dict(self._linker.mismatches)
         damage = findings.describe_damage(log, self._known(), mismatches)
         if target is None and not (self._given or log.current or reach):
-            return _nothing_to_replay(damage)
+            return _nothing_to_replay(self._advice, damage)
         everything = self._wals.read(with_old=True)
         reaches = self._widest(everything, self._candidates())
         alone = self._given or self._newer_copy(log, reach)
@@ -319,11 +317,11 @@ class Sources:
             )
             problem = Problem("wal-gap", "", summary)
         else:
-            return _nothing_to_replay(damage)
+            return _nothing_to_replay(self._advice, damage)
         if self._given and (not reaches or (target is not None and target < self._given.revision)):
             reaches += self._widest(everything, _usable(self._discovered()))
         summary = lines(*dict.fromkeys([problem.summary, *damage, *self._describe_unread()]))
-        remedy = findings.offer(reaches, alone, self._given, target)
+        remedy = findings.offer(reaches, alone, self._given, target, self._advice)
         return SnapshotError(replace(problem, summary=summary, remedy=remedy))
 
 
@@ -339,13 +337,6 @@ def _may_belong(base: Base, log: ClusterLog) -> bool:
     return not log.current or any(shares_members(base, stretch) for stretch in log.current)
 
 
-def _has_crashed(base: Base) -> bool:
-    """Return whether etcd crashes on a member's files although they look intact. Any other base is then preferred."""
-    data = base.owner.data if base.owner else None
-    return data is not None and data.is_damaged and not data.error and not (data.crash and data.crash.is_predicted)
-
-
-def _nothing_to_replay(damage: Sequence[str]) -> SnapshotError:
+def _nothing_to_replay(advice: Advice, damage: Sequence[str]) -> SnapshotError:
     summary = lines("No member has a usable WAL or database.", *damage)
-    remedy = "Restore a snapshot with `--restore`, and without `--to-revision`."
-    return SnapshotError(Problem("nothing-to-replay", "", summary, remedy))
+    return SnapshotError(Problem("nothing-to-replay", "", summary, advice.without_data))

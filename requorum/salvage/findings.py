@@ -4,20 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from requorum import invocation
 from requorum.diagnosis.wording import lines
-from requorum.engine.replay.bases import Base
-from requorum.engine.replay.reach import Reach, shares_members
-from requorum.engine.replay.wals import ClusterLog
-from requorum.facts.host import HostFacts
 from requorum.problems import Problem
+from requorum.salvage.advice import RECOVERY, Advice
+from requorum.salvage.bases import Base
+from requorum.salvage.member import Member
+from requorum.salvage.reach import Reach, shares_members
+from requorum.salvage.wals import ClusterLog, Wal
 
 OLD_COPY = "This revision comes from an old copy of the data. All writes since that copy was made are discarded."
 _OFFERED = 4
 
 
 def describe_losses(
-    reach: Reach, revision: int, log: ClusterLog, own: Sequence[Base], hosts: Sequence[HostFacts], voters: int
+    reach: Reach,
+    revision: int,
+    log: ClusterLog,
+    own: Sequence[Base],
+    members: Sequence[Member],
+    voters: int | None,
+    voter_wals: Sequence[Wal],
 ) -> Iterator[str]:
     """Yield a sentence for each kind of write that a replay up to a revision does or may leave out."""
     last = reach.timeline.last_revision
@@ -32,7 +38,7 @@ def describe_losses(
         missing = _span("entry", "entries", reach.last_index + 1, log.last_index)
         count = log.last_index - reach.last_index
         yield f"WAL {missing} cannot be replayed. This loses up to {count:,} of the writes after revision {last}."
-    if any(facts.api.linear for facts in hosts):
+    if any(one.is_serving for one in members):
         yield "The cluster still accepts writes. Any that it accepts from now on are discarded."
         return
     newest = max(own, key=lambda base: base.revision, default=reach.base)
@@ -43,11 +49,13 @@ def describe_losses(
         )
     # Every acknowledged write is in a majority of the WALs, so half of them are enough to have seen it.
     complete = sum(
-        wal.remains.has_end and not any(base.owner is wal.facts and base.index > wal.last_index for base in own)
-        for wal in log.members
+        wal.remains.has_end and not any(base.owner == wal.member and base.index > wal.last_index for base in own)
+        for wal in voter_wals
     )
     if reach.last_index > log.last_index > 0:
         yield f"The WALs end before the database does, so an unknown number of writes after revision {last} may be lost."
+    elif voters is None:
+        yield f"The list of members is lost, so another member may have writes after revision {last}."
     elif 2 * complete < voters:
         known = f"Only {complete} of {voters} WALs" if complete else "No WAL"
         yield f"{known} can be read to the end, so an unknown number of writes after revision {last} may be lost."
@@ -55,7 +63,7 @@ def describe_losses(
 
 def describe_damage(log: ClusterLog, bases: Sequence[Base], mismatches: Mapping[Base, str]) -> list[str]:
     """Return a sentence for each file that is damaged or was left out."""
-    stopped = [wal for wal in log.members if not wal.facts.api.linear]
+    stopped = [wal for wal in log.members if not wal.member.is_serving]
     found = [f"The WAL {wal.label} is damaged: {wal.remains.damage}." for wal in stopped if wal.remains.damage]
     found += [base.fault or mismatches.get(base, "") for base in bases if not base.is_in_use]
     return list(dict.fromkeys(filter(None, found)))
@@ -101,7 +109,9 @@ def explain_unlinked(base: Base, log: ClusterLog, mismatch: str) -> Problem:
     return Problem("wal-other-history", "", summary)
 
 
-def offer(reaches: Sequence[Reach], alone: Base | None, given: Base | None, target: int | None) -> str:
+def offer(
+    reaches: Sequence[Reach], alone: Base | None, given: Base | None, target: int | None, advice: Advice = RECOVERY
+) -> str:
     """Return what can be reached instead of a target, with the commands."""
     ranges: dict[tuple[int, int], int] = {}
     for at, reach in enumerate(reaches):
@@ -123,14 +133,14 @@ def offer(reaches: Sequence[Reach], alone: Base | None, given: Base | None, targ
         restore = None if reach.base is given else "" if reach.is_current else selector or reach.base.source
         text += [
             f"{_span('Revision', 'Revisions', first, last)} can be reached from {files}. For revision {nearest}, run:",
-            f"  {invocation.command('recovery', restore=restore, to_revision=str(nearest))}",
+            f"  {advice.command(nearest, restore)}",
         ]
     if alone is not None:
         text += [
             f"To restore {alone.source} alone, at revision {alone.revision}, run:",
-            f"  {invocation.command('recovery', restore=None if alone is given else alone.source, to_revision='')}",
+            f"  {advice.command(None, None if alone is given else alone.source)}",
         ]
-    return lines(*text, "If you have another snapshot of this cluster, name it with `--restore`.")
+    return lines(*text, f"If you have another snapshot of this cluster, name it {advice.naming}.")
 
 
 def _span(one: str, several: str, first: int, last: int) -> str:

@@ -1,0 +1,45 @@
+"""The advice that differs between `requorum recover` and `requorum salvage`."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+
+from requorum import invocation
+from requorum.decisions import Decisions
+
+
+class Advice:
+    """Advice for the recovery of a cluster."""
+
+    naming = "with `--restore`"
+    """Completes "name a snapshot"."""
+    without_data = "Restore a snapshot with `--restore`, and without `--to-revision`."
+    alternatives = "choose an earlier revision with `--to-revision`, or restore a snapshot with `--restore` alone."
+    """What remains if a replay fails."""
+    safeguard = "The current data is backed up first."
+
+    def command(self, revision: int | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
+        """Return the command that leads to a revision. `restore` is as in `invocation.command`."""
+        adding = Decisions(accept_loss=accept_loss)
+        return invocation.command("recovery", restore=restore, to_revision=str(revision or ""), adding=adding)
+
+
+class PathAdvice(Advice):
+    """Advice for a salvage of local files. Every command repeats `arguments`."""
+
+    naming = "as another path"
+    without_data = "Add the path of another member's data directory, or of a snapshot or backup."
+    alternatives = "name the cluster's own etcd with `--etcd`, or choose an earlier revision with `--to-revision`."
+    safeguard = "The given files are not changed."
+
+    def __init__(self, arguments: Sequence[str]) -> None:
+        self._arguments = arguments
+
+    def command(self, revision: int | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
+        """Return the command that leads to a revision. Every base is among the paths, so `restore` is not needed."""
+        options = ["--to-revision", str(revision)] * bool(revision) + ["--accept-loss"] * accept_loss
+        return invocation.subcommand(shlex.join(["salvage", *self._arguments, *options]))
+
+
+RECOVERY = Advice()

@@ -1,0 +1,28 @@
+"""The interface through which a salvage gets its files, from hosts or from local paths."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from requorum.salvage.advice import Advice
+from requorum.salvage.bases import Bases
+from requorum.salvage.member import Member
+from requorum.salvage.wals import ClusterLog, Wal, Wals
+
+
+class Provider(Protocol):
+    """The databases and WALs of one cluster."""
+
+    members: Sequence[Member]
+    bases: Bases
+    wals: Wals
+    advice: Advice
+    version: str
+    """The version of the etcd that would replay the entries; empty if it is unknown."""
+
+    def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
+        """Return how many voters the cluster had, or None if that is unknown, and at most one WAL of each."""
+
+    def close(self) -> None:
+        """Close the files, and remove any copies."""
