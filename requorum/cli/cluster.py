@@ -19,7 +19,7 @@ FAILED, REFUSED = 1, 6
 def load_cluster(args: argparse.Namespace, noun: str, unchanged: str) -> Inventory | None:
     """Load the inventory and ask for passwords. If that fails, print the error and `unchanged`, and return None."""
     from requorum import invocation
-    from requorum.inventory import InventoryError, load
+    from requorum.inventory import InventoryError, find_misplaced, load
     from requorum.remote import credentials
     from requorum.remote.etcd_login import collect_passwords
     from requorum.remote.prepare import prepare_logins
@@ -34,6 +34,8 @@ def load_cluster(args: argparse.Namespace, noun: str, unchanged: str) -> Invento
     try:
         credentials.collect(ask_pass=args.ask_pass, ask_become_pass=args.ask_become_pass)
         inventory = load(args.inventory[0])
+        if problems := find_misplaced(inventory):
+            raise InventoryError(problems)
         collect_passwords([inventory.etcd.auth])
         prepare_logins([host for host in inventory.etcd.hosts if not host.lost])
     except (InventoryError, credentials.CredentialsError) as error:

@@ -15,6 +15,7 @@ _EXAMPLES = """\
 examples:
   requorum init --from-ansible hosts.ini -o prod.yaml
   requorum init --from-host ops@etcd-0.example.com -o prod.yaml
+  requorum init --local -o prod.yaml
   requorum init --from-host '[2001:db8::10]:2222' --identity-file ~/.ssh/etcd
 """
 _FAILED = 1
@@ -25,13 +26,14 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     parser = subparsers.add_parser(
         name,
         help="write an inventory",
-        usage="%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT]] [options]",
+        usage="%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT] |\n                     --local] [options]",
         description=_DETAILS,
         epilog=_EXAMPLES,
     )
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
     source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
+    source.add_argument("--local", action="store_true", help="read it on this machine, which then needs no SSH")
     add = parser.add_argument
     add("-o", "--output", metavar="FILE", type=path_argument, default="requorum.yaml", help="default: %(default)s")
     add("--cluster", metavar="NAME", help="the cluster's name (default: from the file names)")
@@ -55,6 +57,8 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error("--group needs --from-ansible.")
     if args.no_connect and args.from_host is not None:
         args.parser.error("--from-host has to contact the host. Leave out --no-connect.")
+    if args.no_connect and args.local:
+        args.parser.error("--local has to inspect this machine. Leave out --no-connect.")
     request = Request(**{name: getattr(args, name) for name in Request.__dataclass_fields__})
     try:
         init(request, lambda text: print(text, flush=True))

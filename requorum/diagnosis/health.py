@@ -29,7 +29,8 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
     """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
     if not isinstance(facts, UnreachableHost):
         return []
-    summary = f"The host is unreachable over SSH: {facts.reason.rstrip('.')}."
+    failure = "This machine cannot be inspected" if facts.is_local else "The host is unreachable over SSH"
+    summary = f"{failure}: {facts.reason.rstrip('.')}."
     if not lost:
         remedy = facts.advice
         if not facts.alive:

@@ -342,6 +342,11 @@ class Run:
             self.survey = self.surveyor.all()
             self.survey = {**self.survey, **compare_members(self.remotes, self.reached)}
             self.client_hosts = client_hosts.result()
+        for name in (host.name for host in (*self.inventory.etcd.hosts, *self.inventory.client_hosts) if host.is_local):
+            if isinstance(member := self.survey.get(name), UnreachableHost):
+                self.survey = {**self.survey, name: replace(member, is_local=True)}
+            elif isinstance(client := self.client_hosts.get(name), UnreachableHost):
+                self.client_hosts = {**self.client_hosts, name: replace(client, is_local=True)}
 
     def pending_hosts(self) -> dict[str, PendingRead]:
         """Return the reads that `inspect_hosts` is waiting for, by host. It is safe to call this from another thread."""

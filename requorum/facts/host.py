@@ -56,6 +56,8 @@ class UnreachableHost:
     """An SSH server responded, but the login or a command failed. Such a host cannot be declared lost."""
     jump: bool = False
     """It was a jump host that responded, so nothing is known about the host itself."""
+    is_local: bool = False
+    """Requorum runs on this host, so SSH is not the cause."""
 
     @property
     def responder(self) -> str:

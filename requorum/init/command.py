@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -45,6 +46,7 @@ class Request:
     ask_pass: bool = False
     ask_become_pass: bool = False
     no_connect: bool = False
+    local: bool = False
 
 
 def init(request: Request, say: Callable[[str], None]) -> None:
@@ -59,8 +61,8 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     probes: dict[str, Probe] = {}
     passwords: Collection[str] = ()
     try:
-        if request.from_host is not None:
-            given = _given_host(request.from_host, ssh)
+        if request.from_host is not None or request.local:
+            given = _this_host(ssh) if request.from_host is None else _given_host(request.from_host, ssh)
             _require_valid_options(given.ssh, cluster)
             credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
             say(f"Reading the member list on {given.address} ...")
@@ -98,6 +100,11 @@ def default_cluster(request: Request) -> str:
         names += [directory.name] if directory.parent.name in _ENVIRONMENT_DIRS else [source.stem]
     plain = (re.sub(r"[^A-Za-z0-9._-]+", "-", name).strip("._-")[:63] for name in names)
     return next((name for name in plain if name.lower() not in _GENERIC_NAMES), "etcd")
+
+
+def _this_host(ssh: Ssh) -> DraftHost:
+    """Return this machine. `ssh` is kept for the other members' hosts."""
+    return DraftHost(socket.gethostname(), socket.gethostname(), ssh, is_local=True)
 
 
 def _given_host(text: str, ssh: Ssh) -> DraftHost:
@@ -143,7 +150,7 @@ def _as_argument(path: Path) -> str:
 def _password_options(request: Request, in_source: Collection[str], probes: Mapping[str, Probe]) -> list[str]:
     """Return the options that the next command needs to ask for passwords."""
     held, found = credentials.current(), probes.values()
-    needs_login = "--ask-pass" in in_source and not any(one.logged_in for one in found)
+    needs_login = "--ask-pass" in in_source and not any(one.logged_in and not one.host.is_local for one in found)
     needs_sudo = "--ask-become-pass" in in_source and all(one.error for one in found)
     needs_sudo |= any(isinstance(one.error, SudoRefusedError) and "password" in one.error.found for one in found)
     wanted = {

@@ -20,6 +20,8 @@ class DraftHost(PlainHost):
     @property
     def login(self) -> str:
         """The host as `[USER@]HOST[:PORT]`."""
+        if self.is_local:
+            return "this machine"
         user, port = self.ssh.user, self.ssh.port
         address = f"[{self.address}]" if ":" in self.address else self.address
         return f"{f'{user}@' if user else ''}{address}{f':{port}' if port else ''}"

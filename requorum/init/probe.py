@@ -38,6 +38,10 @@ def probe(host: DraftHost, other_user: str | None = None, seconds: float = PROBE
     """
     detected: DraftHost | None = None
     try:
+        if host.is_local:
+            detected = host
+            with closing(Remote(host)) as remote:
+                return Probe(host, True, is_master=remote.run(_IS_MASTER).exit == 0)
         with closing(Remote(_with_sudo(host, False), connect_seconds=seconds)) as remote:
             detected = _with_sudo(host, remote.run('[ "$EUID" = 0 ]').exit != 0)
             if not detected.ssh.sudo:
@@ -66,7 +70,9 @@ def probe_all(hosts: Sequence[DraftHost], other_user: str | None = None) -> dict
 def apply_probes(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
     """Return the draft with the detected settings. Other hosts follow a detected one that had the same user."""
     by_user = {
-        h.ssh.user: probes[h.name].host.ssh for h in draft.hosts if h.name in probes and probes[h.name].logged_in
+        h.ssh.user: probes[h.name].host.ssh
+        for h in draft.hosts
+        if h.name in probes and probes[h.name].logged_in and not h.is_local
     }
     hosts = []
     for host in draft.hosts:

@@ -12,6 +12,7 @@ from requorum.init.draft import Draft, DraftHost
 from requorum.init.probe import Probe
 from requorum.parsing.utf8 import printable
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
+from requorum.remote.sudo import uses_sudo
 
 _MAX_ROWS = 12
 _MAX_FAILURES = 5
@@ -49,13 +50,14 @@ _BACKUP = """
 
 def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
     """Return the inventory's text. `commands` are the commands to suggest at its top."""
-    shared = _shared_settings(draft.hosts)
+    over_ssh = [host for host in draft.hosts if not host.is_local]
+    shared = _shared_settings(over_ssh) if over_ssh else {}
     lines = [*_comment(f"Requorum inventory, written by `requorum init` {draft.origin}."), "#"]
     lines += [f"#     {printable(command)}" for command in commands]
     for note in draft.notes:
         lines += ["#", *_comment(f"Review: {note}")]
     lines += ["", "# You type this name to confirm a recovery. It also names the directory under reports/."]
-    lines += [f"cluster: {_flow(cluster)}", "", *_ssh_section(shared), "", _HOSTS]
+    lines += [f"cluster: {_flow(cluster)}", "", *([*_ssh_section(shared), ""] if over_ssh else []), _HOSTS]
     lines += [*_host_lines(draft.etcd, shared), _SURVIVOR]
     lines += [f"  unit: {_flow(draft.unit)}" if draft.unit else _UNIT]
     if draft.masters:
@@ -109,7 +111,9 @@ def _host_lines(hosts: Iterable[DraftHost], shared: _Settings) -> list[str]:
     lines = []
     for host in hosts:
         fields: _Settings = {} if host.address == host.name else {"address": host.address}
-        if own := {key: value for key, value in _settings(host).items() if value != shared.get(key)}:
+        if host.is_local:
+            fields["connection"] = "local"
+        elif own := {key: value for key, value in _settings(host).items() if value != shared.get(key)}:
             fields["ssh"] = own
         lines += [line for remark in host.remarks for line in _comment(remark, "    ")]
         lines.append(f"    {_flow(host.name)}: {_flow(fields)}")
@@ -152,5 +156,5 @@ def describe(draft: Draft, cluster: str, path: Path, probes: Mapping[str, Probe]
 
 
 def _access(host: DraftHost, found: Probe | None) -> str:
-    setting = "sudo" if host.ssh.sudo else "no sudo"
+    setting = "sudo" if uses_sudo(host) else "no sudo"
     return setting if found and found.error is None else f"{setting} (not verified)"

@@ -28,6 +28,7 @@ from requorum.inventory.model import (
 from requorum.inventory.problem import InventoryError, InventoryProblem
 from requorum.inventory.resolve import find_duplicates
 from requorum.inventory.schema import read_inventory
+from requorum.inventory.this_machine import find_misplaced
 
 __all__ = [
     "MAX_HOSTS",
@@ -43,6 +44,7 @@ __all__ = [
     "Runtime",
     "Ssh",
     "find_duplicates",
+    "find_misplaced",
     "load",
     "match_host_name",
 ]

@@ -21,8 +21,8 @@ ETCD_FIELDS = (
     "bump_revision",
 )
 AUTH_FIELDS = ("user", "password_env", "password_file", "cert", "key")
-HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir")
-CLIENT_FIELDS = ("address", "ssh")
+HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir", "connection")
+CLIENT_FIELDS = ("address", "ssh", "connection")
 SSH_FIELDS = ("user", "port", "identity_file", "known_hosts", "sudo", "jump_host")
 BACKUP_FIELDS = ("directory", "fetch", "to", "max_age", "encrypt_to")
 
@@ -51,6 +51,7 @@ _SYNONYMS = {
     "hosts": "host members servers nodes",
     "cluster": "name clustername",
     "directory": "dir path",
+    "connection": "ansibleconnection local transport",
     "certificates": "certs",
     "unit": "service servicename unitname systemdunit",
     "bin_dir": "bin binary binaries etcdctl etcdutl",

@@ -47,6 +47,8 @@ class EtcdHost:
     """The directory of etcdctl and etcdutl; empty to look next to etcd and in PATH."""
     replace: bool = False
     """The operator has asked, with `--replace`, that the member be replaced whatever its state."""
+    is_local: bool = field(default=False, kw_only=True)
+    """Requorum runs on this host (`connection: local`), so `ssh` does not apply."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +59,7 @@ class PlainHost:
     address: str
     ssh: Ssh
     line: int = field(default=1, compare=False, kw_only=True)
+    is_local: bool = field(default=False, kw_only=True)
 
 
 Host = EtcdHost | PlainHost
@@ -188,6 +191,11 @@ class Inventory:
     def master_names(self) -> tuple[str, ...]:
         """The names of the masters, in file order."""
         return tuple(host.name for host in self.masters.hosts) if self.masters else ()
+
+    def field_of(self, host: Host) -> str:
+        """Return where a host is declared, such as `etcd.hosts[etcd-0]`."""
+        section = "masters" if host.name in self.master_names else "nodes"
+        return f"{'etcd' if isinstance(host, EtcdHost) else section}.hosts[{host.name}]"
 
     def host(self, name: str) -> EtcdHost:
         """Return the etcd host with this name. Raises KeyError if there is none."""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
 
 from requorum.inventory.address import canonical_address
-from requorum.inventory.model import EtcdHost, Host, Inventory
+from requorum.inventory.model import Host, Inventory
 from requorum.inventory.problem import InventoryProblem, quoted
 from requorum.inventory.ssh_config import Settings, look_up
 
@@ -60,8 +60,7 @@ def find_duplicates(
                 found = f"{quoted(target.hostname)}, which resolves to {address} like {quoted(other.name)} in line {other.line}"
                 expected = "a different machine for every host"
                 fix = "correct one of the two addresses, or their DNS records"
-                section = "masters" if host.name in inventory.master_names else "nodes"
-                field = f"{'etcd' if isinstance(host, EtcdHost) else section}.hosts[{host.name}].address"
+                field = f"{inventory.field_of(host)}.address"
                 problems.append(InventoryProblem(inventory.path, host.line, field, expected, found, fix))
                 break
     return tuple(problems)
@@ -72,9 +71,10 @@ def _targets(inventory: Inventory) -> dict[str, Settings]:
 
     Hosts behind a proxy are left out, and so are those whose SSH settings are unknown. The login reports the latter.
     """
+    hosts = [host for host in (*inventory.etcd.hosts, *inventory.client_hosts) if not host.is_local]
     return {
         name: found
-        for name, found in look_up((*inventory.etcd.hosts, *inventory.client_hosts)).items()
+        for name, found in look_up(hosts).items()
         if isinstance(found, Settings) and not found.jumps and found.get("proxycommand") in (None, "none")
     }
 

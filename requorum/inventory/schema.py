@@ -136,7 +136,17 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
     accept_loss = _boolean(fields, "accept_loss", default=False)
     unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
     hosts = tuple(
-        EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates, d.unit or unit, d.bin_dir or bin_dir)
+        EtcdHost(
+            d.name,
+            d.address,
+            d.lost,
+            d.ssh,
+            d.value.line,
+            d.certificates,
+            d.unit or unit,
+            d.bin_dir or bin_dir,
+            is_local=d.is_local,
+        )
         for d in declared
     )
     auth = read_auth(fields.get("auth"), base_dir)
@@ -184,7 +194,11 @@ def _host(entry: HostEntry, login: Ssh, base_dir: Path) -> _Declared:
     given = frozenset(key for key, value in fields.items() if not value.is_empty and not value.is_merged)
     lost, value = _boolean(fields, "lost", default=False), entry.value
     unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
-    return _Declared(name, address or name, lost, ssh, value.line, policy, unit, bin_dir, value=value, given=given)
+    fix = "write local for the host that Requorum runs on, or leave the field out"
+    is_local = _keyword(fields, "connection", ("ssh", "local"), fix) == "local"
+    return _Declared(
+        name, address or name, lost, ssh, value.line, policy, unit, bin_dir, value=value, given=given, is_local=is_local
+    )
 
 
 def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[Host, ...] = ()) -> None:
@@ -205,6 +219,10 @@ def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[Host, ...] = ()) 
                 found = f"{quoted(host.address)}, also used by {quoted(other.name)} in line {other.line}"
                 fix = "correct one of them, or remove the duplicate host"
                 value.reject("a unique address for every host", fix, found)
+            elif host.is_local and (other := next((one for one in names.values() if one.is_local), None)):
+                found = f"a second one; the first is {quoted(other.name)} in line {other.line}"
+                fix = "keep it only for the host that Requorum runs on"
+                value.reject("at most one host with `connection: local`", fix, found)
         names.setdefault(host.name.lower(), host)
         sharing.append(host)
 
@@ -280,7 +298,7 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path)
     for host in declared:
         member = members.get(host.name.lower())
         if member is None:
-            found[host.name] = PlainHost(host.name, host.address, host.ssh, line=host.line)
+            found[host.name] = PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local)
             continue
         if member.name in found:
             twice = f"{quoted(host.name)} a second time; the first is in line {found[member.name].line}"
@@ -288,10 +306,15 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path)
         if "address" in host.given and canonical_address(host.address) != canonical_address(member.address):
             fix = "correct one of them, or write {} to use the address in etcd.hosts"
             host.value.reject(f"{quoted(member.address)}, as in line {member.line}", fix, quoted(host.address))
+        if "connection" in host.given and host.is_local != member.is_local:
+            fix = f"move `connection` to line {member.line}, and write {{}} here"
+            host.value.reject("the connection that this host has in etcd.hosts", fix, "another one")
         if "ssh" in host.given and host.ssh != member.ssh:
             fix = f"move the SSH settings to line {member.line}, and write {{}} here"
             host.value.reject("the SSH settings that this host has in etcd.hosts", fix, "separate SSH settings")
-        found[member.name] = PlainHost(member.name, member.address, member.ssh, line=host.line)
+        found[member.name] = PlainHost(
+            member.name, member.address, member.ssh, line=host.line, is_local=member.is_local
+        )
     return HostGroup(tuple(found.values()))
 
 
@@ -311,7 +334,9 @@ def _nodes(
             fix = "remove it here: every host in the inventory is checked for Flannel"
             host.value.reject("a host that runs neither etcd nor a master", fix, found)
     _check_distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))
-    return HostGroup(tuple(PlainHost(host.name, host.address, host.ssh, line=host.line) for host in declared))
+    return HostGroup(
+        tuple(PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local) for host in declared)
+    )
 
 
 def _ansible(value: Value | None, base_dir: Path) -> Path | None:

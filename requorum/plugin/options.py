@@ -19,7 +19,7 @@ from requorum import bundle, invocation
 from requorum.audit.journal.records import Mode
 from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
 from requorum.etcd.snapshot import LATEST
-from requorum.inventory import Inventory, InventoryError, find_duplicates, load
+from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
 from requorum.parsing.identity import parse_identity_paths
@@ -335,7 +335,7 @@ def inventory_of(config: pytest.Config) -> Inventory:
         )
     try:
         inventory = load(config.invocation_params.dir / given[0])
-        if problems := find_duplicates(inventory):
+        if problems := find_misplaced(inventory) or find_duplicates(inventory):
             raise InventoryError(problems)
     except InventoryError as error:
         raise usage_error("The inventory is invalid. Nothing was changed.", str(error)) from None

@@ -11,6 +11,7 @@ from requorum.audit.journal.records import HostSurveyed, VerdictGiven
 from requorum.decisions import Decisions
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
+from requorum.diagnosis.preflight.hosts import check_reports_location
 from requorum.diagnosis.remembered import recall_decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.wording import as_sentence, lines
@@ -54,8 +55,9 @@ def examine(run: Run, breaking: str = "") -> None:
         if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
             break
         time.sleep(0.5)
+    misplaced = _check_reports(run)
     # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
-    may_lock = run.lock is not None and not run.holders()
+    may_lock = run.lock is not None and not run.holders() and not misplaced
     if run.mode == "recovery" and may_lock and run.acts and [one for one in procedures if one.try_out()]:
         run.diagnosis = _diagnose(run, procedures)
     users = read_users(run.diagnosis.snapshot) if run.diagnosis.snapshot else None
@@ -68,12 +70,18 @@ def examine(run: Run, breaking: str = "") -> None:
         run.diagnosis = platform.amend_diagnosis(run, run.diagnosis)
     run.diagnosis = _conclude(run, procedures)
     run.diagnosis = _refuse_unknown_repairs(run)
+    run.diagnosis = run.diagnosis.refused(misplaced, first=True)
     run.diagnosis = _add_outlook(run, problems)
     run.diagnosis = replace(run.diagnosis, proof=(*run.diagnosis.proof, *notes))
     if run.mode == "checks":
         run.diagnosis = replace(run.diagnosis, repairable=repairable_faults(run))
     if run.mode == "plan":
         run.make_model()
+
+
+def _check_reports(run: Run) -> list[Problem]:
+    local = (facts for name, facts in run.reached.items() if run.inventory.host(name).is_local)
+    return [problem for facts in local for problem in check_reports_location(facts, run.folder)]
 
 
 def _survey(run: Run) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Run commands on hosts over SSH, with deadlines, strict host key checks and a journal record for each command."""
+"""Run commands over SSH or locally, with deadlines, strict host key checks and a journal record for each command."""
 
 from requorum.remote.client import Remote
 from requorum.remote.errors import (

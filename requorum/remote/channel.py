@@ -1,21 +1,16 @@
-"""Run one command on an open connection, reading both output streams, with a deadline."""
+"""The interface of a connection to a host, and how one command runs on it. SSH and local connections implement it."""
 
 from __future__ import annotations
 
 import hashlib
 import os
-import select
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import BinaryIO, Protocol
 
-import paramiko
-
 CHUNK = 256 * 1024
 NOISE_BYTES = 64 * 1024
-_PACKET_OVERHEAD = 64  # what paramiko subtracts from the host's packet size
 
 
 class SessionLostError(Exception):
@@ -33,6 +28,10 @@ class SessionLostError(Exception):
 class SessionRefusedError(Exception):
     """The host refused to start the command."""
 
+    def __init__(self, found: str, advice: str) -> None:
+        super().__init__(found)
+        self.advice = advice
+
 
 class Sink(Protocol):
     """The destination of an output stream."""
@@ -41,7 +40,47 @@ class Sink(Protocol):
         """Accept the next bytes."""
 
 
-Dialog = Callable[[paramiko.Channel], bool]
+class Session(Protocol):
+    """The streams of one command. Errors in sending are ignored, because the reader finds out what happened."""
+
+    def relay(self, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
+        """Start a command and forward its output until that ends. Yield at the start and after each read.
+
+        Raises SessionRefusedError if it did not start, and SessionLostError if it prints nothing for `seconds`.
+        """
+
+    def answer(self, line: bytes) -> None:
+        """Reply to a prompt, and leave the standard input open."""
+
+    def send_input(self, data: bytes, file: BinaryIO | None) -> None:
+        """Send `data` and the content of `file`, then end the standard input. This blocks while nothing reads."""
+
+    def wait(self, seconds: float) -> int:
+        """Return the exit code. Raises SessionLostError if it is unknown."""
+
+    def close(self) -> None:
+        """Close the streams. The command is not killed."""
+
+
+class Connection(Protocol):
+    """A way to start commands on one host, whose identity has been verified."""
+
+    @property
+    def user(self) -> str:
+        """The user who starts the commands."""
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the connection is still open, as far as this side knows."""
+
+    def open_session(self, seconds: float) -> Session:
+        """Open a session. If this raises SessionLostError or SessionRefusedError, nothing was run."""
+
+    def close(self) -> None:
+        """Close all sessions. It is safe to call twice."""
+
+
+Dialog = Callable[[Session], bool]
 """Respond to the output so far, and return whether the command is ready for its standard input."""
 
 
@@ -115,18 +154,6 @@ class Marked:
             self._sink.write(after)
 
 
-def open_session(transport: paramiko.Transport, seconds: float) -> paramiko.Channel:
-    """Open a channel for one command. If this raises SessionLostError or SessionRefusedError, nothing was run."""
-    try:
-        return transport.open_session(timeout=seconds)
-    except paramiko.ChannelException as error:
-        raise SessionRefusedError(f"the host refuses another session on this connection ({error.text})") from None
-    except (paramiko.SSHException, EOFError, OSError) as error:
-        raise SessionLostError(
-            f"no new session in {seconds:g} s: {error or type(error).__name__}", sent=False
-        ) from None
-
-
 def read_blocks(file: BinaryIO, size: int) -> Iterator[bytes]:
     """Yield a file from its start, without using its position. A read error ends it early: the receiver verifies it."""
     at = 0
@@ -136,74 +163,8 @@ def read_blocks(file: BinaryIO, size: int) -> Iterator[bytes]:
             at += len(block)
 
 
-def _send(channel: paramiko.Channel, data: bytes, file: BinaryIO | None) -> None:
-    try:
-        channel.sendall(data)
-        # One packet's worth at a time, because sendall copies all that is left after each packet.
-        for block in read_blocks(file, channel.out_max_packet_size - _PACKET_OVERHEAD) if file else ():
-            channel.sendall(block)
-        channel.shutdown_write()
-    except (OSError, EOFError, paramiko.SSHException):
-        # The script ended without reading all of it, or the connection is gone: the reader finds out which.
-        return
-
-
-def _start(channel: paramiko.Channel, transport: paramiko.Transport, command: str, seconds: float) -> None:
-    if channel.closed:
-        raise SessionLostError("the connection ended before the command was sent", sent=False)
-    # paramiko waits for the host's reply without a timeout, and a host that lost power never replies.
-    watchdog = threading.Timer(seconds, transport.close)
-    watchdog.daemon = True
-    watchdog.start()
-    try:
-        channel.exec_command(command)
-    except (paramiko.SSHException, EOFError, OSError) as error:
-        if transport.is_active():
-            raise SessionRefusedError("the host refuses to run a command") from None
-        raise SessionLostError(
-            f"the connection ended as the command was sent ({error or type(error).__name__})"
-        ) from None
-    finally:
-        watchdog.cancel()
-
-
-def _drain(channel: paramiko.Channel, stdout: Sink, stderr: Sink) -> bool:
-    """Forward what has arrived, and return whether there was any. The streams take turns, so that neither waits."""
-    has_read = False
-    while channel.recv_ready() or channel.recv_stderr_ready():
-        has_read = True
-        if channel.recv_ready():
-            stdout.write(channel.recv(CHUNK))
-        if channel.recv_stderr_ready():
-            stderr.write(channel.recv_stderr(CHUNK))
-    return has_read
-
-
-def relay(channel: paramiko.Channel, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
-    """Start a command and forward its output until that ends. Yield at the start and after each read, for a response.
-
-    Raises SessionRefusedError if it did not start, and SessionLostError if it prints nothing for `seconds`.
-    """
-    deadline = time.monotonic() + seconds
-    poll = select.poll()
-    poll.register(channel.fileno(), select.POLLIN)
-    _start(channel, channel.get_transport(), command, seconds)
-    yield
-    ended = False
-    while not ended:
-        remaining = deadline - time.monotonic()
-        if remaining <= 0:
-            raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
-        poll.poll(remaining * 1000)
-        # This is checked before draining, so that no final bytes are missed.
-        ended = bool(channel.eof_received or channel.closed)
-        if _drain(channel, stdout, stderr):
-            deadline = time.monotonic() + seconds
-        yield
-
-
 def execute(
-    channel: paramiko.Channel,
+    session: Session,
     command: str,
     stdin: bytes,
     *,
@@ -213,23 +174,18 @@ def execute(
     dialog: Dialog | None = None,
     file: BinaryIO | None = None,
 ) -> int:
-    """Run `command` on a new channel and return its exit code.
+    """Run `command` in a new session and return its exit code.
 
     `seconds` is the longest silence, as a local fallback; the host enforces the real deadline. Raises SessionRefusedError
     if the command did not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only
     once it is ready. The content of `file` follows it.
     """
     try:
-        for _ in relay(channel, command, stdout, stderr, seconds):
-            is_ready = dialog is None or dialog(channel)
+        for _ in session.relay(command, stdout, stderr, seconds):
+            is_ready = dialog is None or dialog(session)
             if (stdin or file) and is_ready:
-                threading.Thread(target=_send, args=(channel, stdin, file), daemon=True).start()
+                threading.Thread(target=session.send_input, args=(stdin, file), daemon=True).start()
                 stdin, file = b"", None
-        if not channel.status_event.wait(seconds):
-            raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
-        if channel.exit_status < 0:
-            # This also happens if sshd or the outermost shell was killed, so the command may still be running.
-            raise SessionLostError("the connection ended before the command's exit code arrived")
-        return channel.exit_status
+        return session.wait(seconds)
     finally:
-        channel.close()
+        session.close()

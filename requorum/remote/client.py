@@ -1,4 +1,4 @@
-"""The SSH client for one host. Every remote command of a run goes through `Remote`."""
+"""The client for one host. Every command of a run goes through `Remote`, over SSH or a local connection."""
 
 from __future__ import annotations
 
@@ -11,8 +11,6 @@ from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
 
-import paramiko
-
 from requorum.remote import lock as hostlock
 from requorum.remote import openssh
 from requorum.remote import script as wire
@@ -20,19 +18,20 @@ from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import (
     NOISE_BYTES,
     CappedBuffer,
+    Connection,
     Digest,
     Marked,
+    Session,
     SessionLostError,
     SessionRefusedError,
     Sink,
     execute,
-    open_session,
-    relay,
 )
-from requorum.remote.connection import Connection, connect
+from requorum.remote.connection import SshConnection, connect
 from requorum.remote.endpoint import Host, resolve
 from requorum.remote.errors import ConnectionLostError, DeadlineError, RemoteError, UnreachableError
 from requorum.remote.etcd_login import VARIABLE, EtcdLogin
+from requorum.remote.local_connection import LocalConnection
 from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
@@ -102,7 +101,7 @@ class Remote:
         self._sessions = threading.BoundedSemaphore(SESSIONS)
         self._connection: Connection | None = None
         self._owner = owner
-        self._holder: paramiko.Channel | None = None  # paramiko closes a channel that nothing refers to
+        self._holder: Session | None = None  # paramiko closes a channel that nothing refers to
         self._reclaim_script: Callable[[], str] | None = None
         self._was_disconnected = False
         self._has_openssh_failed = False
@@ -129,7 +128,7 @@ class Remote:
         """
         return self._hold(script, self._fresh_session)
 
-    def _hold(self, script: str, session: Callable[[], paramiko.Channel]) -> str:
+    def _hold(self, script: str, session: Callable[[], Session]) -> str:
         began, mark = time.monotonic(), wire.new_mark()
         stdout, stderr = CappedBuffer(NOISE_BYTES), CappedBuffer(NOISE_BYTES)
         out, err = Marked(mark, stdout), Marked(mark, stderr)
@@ -138,7 +137,7 @@ class Remote:
             with Sudo(self.host) as sudo:
                 command = wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask)
                 dialog = sudo.dialog(mark, out, err)
-                for _ in relay(channel, command, out, err, wire.LOCK_SECONDS + GRACE_SECONDS):
+                for _ in channel.relay(command, out, err, wire.LOCK_SECONDS + GRACE_SECONDS):
                     if dialog is not None:
                         dialog(channel)
                     if b"\n" in stdout.data:
@@ -150,7 +149,9 @@ class Remote:
         self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
         if not has_line:
             raise not_started(self.name, f"no output: {errors.strip()}", "Repeat the command.")
-        self._holder = channel
+        previous, self._holder = self._holder, channel
+        if previous is not None:
+            previous.close()
         return line
 
     def keep_lock(self, claim: Callable[[], str]) -> None:
@@ -162,7 +163,7 @@ class Remote:
 
     def _reclaim_lock(self, connection: Connection, claim: str) -> None:
         """Take the host lock again after its holder ended with the previous connection. Raises RemoteError."""
-        reply = self._hold(claim, lambda: open_session(connection.transport, self._connect_seconds))
+        reply = self._hold(claim, lambda: connection.open_session(self._connect_seconds))
         status, _, rest = reply.partition(" ")
         if status == hostlock.BUSY:
             raise busy_error(self.name)
@@ -170,14 +171,14 @@ class Remote:
             lock = hostlock.parse(rest)
             raise lock_lost_error(self.name, lock.run and lock.description)
 
-    def _fresh_session(self) -> paramiko.Channel:
+    def _fresh_session(self) -> Session:
         """Open a session, reconnecting if the connection died while waiting for the operator's confirmation."""
         connection = self._connected()
         try:
-            return open_session(connection.transport, self._connect_seconds)
+            return connection.open_session(self._connect_seconds)
         except SessionLostError:
             self._drop(connection)
-            return open_session(self._connected().transport, self._connect_seconds)
+            return self._connected().open_session(self._connect_seconds)
 
     def run(
         self,
@@ -362,13 +363,18 @@ class Remote:
             )
         return ended
 
+    def _open(self) -> Connection:
+        if self.host.is_local:
+            return LocalConnection(self.host)
+        return connect(resolve(self.host), self._connect_seconds)
+
     def _connected(self) -> Connection:
         with self._lock:
             if self._connection is not None and not self._connection.is_alive:
                 self._connection.close()
                 self._connection, self._was_disconnected = None, True
             if self._connection is None:
-                connection = connect(resolve(self.host), self._connect_seconds)
+                connection = self._open()
                 if self._reclaim_script is not None and self._was_disconnected:
                     try:
                         self._reclaim_lock(connection, self._reclaim_script())
@@ -411,8 +417,10 @@ class Remote:
             may_retry = False
 
     def _attempt_with_openssh(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit | None:
-        """Run a read with the OpenSSH client. Return None if paramiko has to do it, and to explain any failure."""
+        """Run a read with the OpenSSH client. Return None if the connection has to do it, and to explain any failure."""
         sudo, connection = Sudo(self.host), self._connected()
+        if not isinstance(connection, SshConnection):
+            return None
         if self._has_openssh_failed or sudo.may_ask or not openssh.is_usable(connection):
             return None
         stdout, stderr = sinks()
@@ -466,12 +474,12 @@ class Remote:
         connection = self._connected()
         with sudo, self._sessions:
             try:
-                channel = open_session(connection.transport, self._connect_seconds)
+                channel = connection.open_session(self._connect_seconds)
             except SessionLostError:
                 self._drop(connection)
                 raise
             except SessionRefusedError as error:
-                raise not_started(self.name, str(error), "Raise MaxSessions in the host's sshd_config.") from None
+                raise not_started(self.name, str(error), error.advice) from None
             began = time.monotonic()
             try:
                 dialog = sudo.dialog(call.mark, out, err)
@@ -486,9 +494,7 @@ class Remote:
                     file=call.file,
                 )
             except SessionRefusedError as error:
-                raise not_started(
-                    self.name, str(error), "Check sshd_config for a ForceCommand that applies to this user."
-                ) from None
+                raise not_started(self.name, str(error), error.advice) from None
             except SessionLostError:
                 self._drop(connection)
                 raise

@@ -27,6 +27,7 @@ from requorum.remote.errors import (
 from requorum.remote.host_key import prefer_known, verify
 from requorum.remote.jump_queue import JumpQueue, shared_slot
 from requorum.remote.known_hosts import lookup
+from requorum.remote.ssh_session import SshSession, open_session
 
 KEEPALIVE_SECONDS = 15
 TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long without an acknowledgement
@@ -43,11 +44,11 @@ logging.getLogger("paramiko").setLevel(logging.CRITICAL)
 
 
 @dataclass(slots=True)
-class Connection:
+class SshConnection:
     """An authenticated connection, with the jump host connection or proxy process that it uses."""
 
     transport: paramiko.Transport
-    through: Connection | None = None
+    through: SshConnection | None = None
     proxy: subprocess.Popen[bytes] | None = None
 
     @property
@@ -59,6 +60,10 @@ class Connection:
     def is_alive(self) -> bool:
         """Whether the connection is still open, as far as this side knows."""
         return self.transport.is_active()
+
+    def open_session(self, seconds: float) -> SshSession:
+        """Open a channel for one command."""
+        return SshSession(open_session(self.transport, seconds))
 
     def close_last_hop(self) -> None:
         """Close this connection, but leave the connections to the jump hosts open."""
@@ -180,7 +185,7 @@ def _closed_early(endpoint: Endpoint, reason: str) -> LoginRefusedError:
     )
 
 
-def _reach(endpoint: Endpoint, through: Connection | None, seconds: float) -> Connection:
+def _reach(endpoint: Endpoint, through: SshConnection | None, seconds: float) -> SshConnection:
     """Connect to a host and verify its key. Raises LoginRefusedError if the host closes the connection early."""
     began = time.monotonic()
     proxy: subprocess.Popen[bytes] | None = None
@@ -199,7 +204,7 @@ def _reach(endpoint: Endpoint, through: Connection | None, seconds: float) -> Co
         sock = _dial(endpoint, seconds)
     transport = paramiko.Transport(sock)
     transport.daemon = True
-    connection = Connection(transport, through, proxy)
+    connection = SshConnection(transport, through, proxy)
     try:
         _handshake(endpoint, transport, max(1.0, seconds - (time.monotonic() - began)), by_proxy=proxy is not None)
     except BaseException:
@@ -209,8 +214,8 @@ def _reach(endpoint: Endpoint, through: Connection | None, seconds: float) -> Co
 
 
 def _open_one(
-    endpoint: Endpoint, through: Connection | None, seconds: float, login_seconds: float, on_locked: OnLocked | None
-) -> Connection:
+    endpoint: Endpoint, through: SshConnection | None, seconds: float, login_seconds: float, on_locked: OnLocked | None
+) -> SshConnection:
     try:
         connection = _reach(endpoint, through, seconds)
     except LoginRefusedError as first_error:
@@ -259,7 +264,7 @@ def _blaming_jump_host(jump: Endpoint, endpoint: Endpoint) -> Iterator[None]:
 
 def connect(
     endpoint: Endpoint, seconds: float, login_seconds: float = LOGIN_SECONDS, on_locked: OnLocked | None = None
-) -> Connection:
+) -> SshConnection:
     """Return an authenticated connection to the endpoint, through its jump hosts.
 
     `seconds` limits reaching each host, including the handshake. `login_seconds` limits the login to the endpoint.
@@ -268,7 +273,7 @@ def connect(
     Raises UnreachableError, LoginRefusedError, UnknownHostKeyError or ChangedHostKeyError, or RemoteError if a local
     file cannot be read.
     """
-    through: Connection | None = None
+    through: SshConnection | None = None
     try:
         for jump in endpoint.jumps:
             queue = _jump_queues.setdefault((jump.address, jump.port), JumpQueue())

@@ -22,7 +22,7 @@ from typing import BinaryIO
 
 from requorum.remote import certificate
 from requorum.remote.channel import SessionLostError, Sink, read_blocks
-from requorum.remote.connection import Connection
+from requorum.remote.connection import SshConnection
 from requorum.remote.endpoint import Endpoint
 
 BLOCK = 4 << 20
@@ -44,11 +44,11 @@ LogLevel ERROR
 """
 
 
-def _route(connection: Connection) -> list[Connection]:
+def _route(connection: SshConnection) -> list[SshConnection]:
     return [*(_route(connection.through) if connection.through else ()), connection]
 
 
-def is_usable(connection: Connection) -> bool:
+def is_usable(connection: SshConnection) -> bool:
     """Return whether every host on the route has accepted a key. Elsewhere ssh would only add a failed login."""
     return all(getattr(hop.transport.auth_handler, "auth_method", "") == "publickey" for hop in _route(connection))
 
@@ -72,7 +72,7 @@ def _settings(hop: Endpoint, number: int) -> Iterator[str]:
         yield f"ProxyCommand {hop.proxy_command.replace('%', '%%')}"
 
 
-def _configure(directory: Path, endpoint: Endpoint, connection: Connection, seconds: float) -> list[str]:
+def _configure(directory: Path, endpoint: Endpoint, connection: SshConnection, seconds: float) -> list[str]:
     """Write ssh's files, and return the start of its command line. Raises OSError and ValueError."""
     lines, keys = list[str](), list[str]()
     for number, (hop, opened) in enumerate(zip((*endpoint.jumps, endpoint), _route(connection), strict=True)):
@@ -101,7 +101,7 @@ def _end(process: subprocess.Popen[bytes]) -> None:
 
 def execute(
     endpoint: Endpoint,
-    connection: Connection,
+    connection: SshConnection,
     command: str,
     stdin: bytes,
     *,

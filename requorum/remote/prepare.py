@@ -35,6 +35,7 @@ def prepare_logins(hosts: Sequence[Host]) -> None:
     Without a terminal nothing is asked, and the login reports the locked key. Raises CredentialsError if a prompt is
     cancelled, if a passphrase stays wrong, or if no host's SSH settings can be determined.
     """
+    hosts = [host for host in hosts if not host.is_local]
     found = list(look_up(hosts).values())
     errors = [one for one in found if isinstance(one, SshConfigError)]
     if errors and len(errors) == len(found):

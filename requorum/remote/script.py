@@ -29,7 +29,7 @@ KILL_SECONDS = 5  # between SIGTERM and SIGKILL
 ARGUMENT_BYTES = 96 * 1024  # Linux refuses a single argument of 128 KiB
 STREAM_BYTES = 8 * 1024 * 1024  # the cap on each stream of a command in a batch
 
-_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 # etcdctl 3.4 and later refuses an option that is set both as a variable and as a flag. A proxy cannot reach a member
 # that accepts connections only from its peers.
@@ -85,7 +85,7 @@ def new_mark() -> str:
 
 def _prologue(mark: str) -> str:
     announce = f"printf '\\n%s\\n' {mark}; printf '\\n%s\\n' {mark} >&2"
-    return f'{announce}; umask 022; {_UNSET}; export LC_ALL=C TZ=UTC0 PATH="$PATH:{_PATH}"'
+    return f'{announce}; umask 022; {_UNSET}; export LC_ALL=C TZ=UTC0 PATH="$PATH:{PATH}"'
 
 
 def exports(variables: Mapping[str, str]) -> str:

@@ -8,6 +8,7 @@ from requorum.remote import script as wire
 from requorum.remote.credentials import BECOME_PASSWORD_VARIABLE
 from requorum.remote.endpoint import Host
 from requorum.remote.errors import RemoteError, SudoRefusedError
+from requorum.remote.sudo import uses_sudo
 
 # These must not match a command that sudo itself cannot find: `sudo: flock: command not found`.
 _NO_SUDO = re.compile(r"\bsudo: (command )?not found")  # the wording of bash and of dash
@@ -38,10 +39,12 @@ def busy_error(host: str) -> RemoteError:
 
 def explain_start_failure(host: Host, exit_code: int, output: str, user: str) -> RemoteError:
     """Return the error that fits the wrapper's output: sudo refused, or the shell lacks something."""
-    if host.ssh.sudo and _NO_SUDO.search(output):
+    if uses_sudo(host) and _NO_SUDO.search(output):
         advice = "Install sudo on the host, or log in as root (`ssh: {user: root, sudo: false}` in the inventory)."
+        if host.is_local:
+            advice = "Run Requorum as root, or install sudo."
         return SudoRefusedError(host.name, expected="sudo on the host", found=output, advice=advice)
-    if host.ssh.sudo and _SUDO_REFUSED.search(output):
+    if uses_sudo(host) and _SUDO_REFUSED.search(output):
         advice = f"Log in as root, or add this line to a file in /etc/sudoers.d/:\n{user} ALL=(root) NOPASSWD: ALL"
         expected = f"sudo to run commands as root for {user}"
         if _PASSWORD_NEEDED.search(output):
@@ -54,6 +57,8 @@ def explain_start_failure(host: Host, exit_code: int, output: str, user: str) ->
                 "Requorum uses no terminal, because that would mix stdout and stderr.\n"
                 f"Add this line to a file in /etc/sudoers.d/:\nDefaults:{user} !requiretty"
             )
+        if host.is_local:
+            advice += "\nOr run Requorum itself as root."
         return SudoRefusedError(host.name, expected=expected, found=output, advice=advice)
     advice = f"Log in as {user} and check that the login shell is a POSIX shell and that bash, timeout and flock exist."
     return not_started(host.name, f"exit code {exit_code} before it started: {output}", advice)

@@ -6,18 +6,21 @@ started. So neither can be read as the other, whether or not sudo asks.
 
 from __future__ import annotations
 
+import os
 import threading
-from contextlib import suppress
-
-import paramiko
 
 from requorum.remote import credentials
 from requorum.remote import script as wire
-from requorum.remote.channel import Dialog, Marked
+from requorum.remote.channel import Dialog, Marked, Session
 from requorum.remote.endpoint import Host
 from requorum.remote.errors import SudoRefusedError
 
 _WRONG_PASSWORD = (b"incorrect password", b"Authentication failed")  # the wording of sudo and of sudo-rs
+
+
+def uses_sudo(host: Host) -> bool:
+    """Return whether a host's commands go through sudo. On a local host, that depends on who runs Requorum."""
+    return os.geteuid() != 0 if host.is_local else host.ssh.sudo
 
 
 class Sudo:
@@ -29,7 +32,7 @@ class Sudo:
 
     def __init__(self, host: Host) -> None:
         self._password = credentials.current().become_password
-        self.is_used = host.ssh.sudo
+        self.is_used = uses_sudo(host)
         self.may_ask = self.is_used and self._password is not None
         self._host = host.name
         self._account = f"sudo for {host.ssh.user} on {host.name} at {host.address} port {host.ssh.port}"
@@ -58,7 +61,7 @@ class Sudo:
     def dialog(self, mark: str, stdout: Marked, stderr: Marked) -> Dialog | None:
         """Return what answers sudo's prompt in these streams, if it may ask. The dialog raises SudoRefusedError."""
 
-        def respond(channel: paramiko.Channel) -> bool:
+        def respond(session: Session) -> bool:
             if stdout.began or stderr.began:
                 self._accepted.setdefault(self._account, True)
                 self._end_turn()
@@ -66,12 +69,11 @@ class Sudo:
             prompts = stderr.noise.count(wire.sudo_prompt(mark))
             if prompts > 1 or (self._has_answered and any(text in stderr.noise for text in _WRONG_PASSWORD)):
                 self._accepted[self._account] = False
-                channel.close()
+                session.close()
                 raise self._refusal()
             if prompts and not self._has_answered:
                 self._has_answered = True
-                with suppress(OSError, EOFError, paramiko.SSHException):  # the reader finds out what happened
-                    channel.sendall(credentials.Secret(b"%s\n" % self._password))
+                session.answer(credentials.Secret(b"%s\n" % self._password))
             return False
 
         return respond if self.may_ask else None

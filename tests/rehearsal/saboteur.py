@@ -84,10 +84,11 @@ def pytest_configure(config: pytest.Config) -> None:
     def sabotaged(self: Remote, call: Any, *sinks: Any) -> Any:
         return _sabotaged(wanted, self, lambda: attempt(self, call, *sinks))
 
-    def executed(channel: Any, *arguments: Any, stdout: Marked, **options: Any) -> int:
+    def executed(session: Any, *arguments: Any, stdout: Marked, **options: Any) -> int:
         watch = getattr(_watched, "watch", None)
+        channel = getattr(session, "channel", session)  # a release passes paramiko's channel itself
         sink = stdout if watch is None else _Watched(stdout, lambda: watch(channel))
-        return execute(channel, *arguments, stdout=sink, **options)
+        return execute(session, *arguments, stdout=sink, **options)
 
     BackgroundFetch.start = lambda self: None  # its commands would belong to no point; step 78 fetches instead
     Executor._execute = flagged

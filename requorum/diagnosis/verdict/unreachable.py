@@ -167,7 +167,7 @@ def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) ->
 
 def login_advice(facts: UnreachableHost) -> str:
     """Return what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
-    if facts.jump:
+    if facts.jump or facts.is_local:
         return as_sentence(facts.advice)
     return lines(as_sentence(facts.advice), f"If the host is broken for good, power it off and {set_lost(facts.name)}.")
 
@@ -211,6 +211,8 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
 
 
 def _describe_failure(facts: UnreachableHost) -> str:
+    if facts.is_local:
+        return f"Requorum runs on this host, but cannot inspect it ({facts.reason})."
     if not facts.alive:
         return f"It is unreachable over SSH ({facts.reason})."
     responder = "Its jump host" if facts.jump else "Its SSH server"

@@ -19,6 +19,7 @@ from requorum.inventory.model import EtcdHost, Inventory
 from requorum.operations.backup import CONFIGURATION
 from requorum.parsing.backup_names import SUMS
 from requorum.remote.endpoint import resolve
+from requorum.remote.sudo import uses_sudo
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}
 """In the manifest directory, the manifest of a host without data would bootstrap an empty cluster."""
@@ -70,6 +71,8 @@ def advise_unpacking(backup: Backup, inventory: Inventory, hosts: Iterable[str])
 
 
 def _as_root(host: EtcdHost, script: str) -> str:
+    if host.is_local:
+        return shlex.join([*["sudo"] * uses_sudo(host), "sh", "-c", script])
     ssh = host.ssh
     known_hosts = ssh.known_hosts and f'UserKnownHostsFile="{ssh.known_hosts}"'
     options = {

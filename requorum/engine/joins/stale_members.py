@@ -235,8 +235,11 @@ def _run_concurrently(probes: Sequence[Callable[[], Sequence[Seen]]]) -> list[Se
 def _probe_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:
     """Describe the host's response to SSH; nothing if it shows no sign of life."""
     try:
-        connect(resolve(host), PROBE_SECONDS, login_seconds=PROBE_SECONDS).close()
-        sign = f"{host.name} is reachable over SSH."
+        if host.is_local:
+            sign = f"{host.name} is the machine that Requorum runs on."
+        else:
+            connect(resolve(host), PROBE_SECONDS, login_seconds=PROBE_SECONDS).close()
+            sign = f"{host.name} is reachable over SSH."
     except RemoteError as error:
         failure = as_unreachable(host.name, error)
         if not failure.alive:

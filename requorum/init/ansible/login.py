@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +15,7 @@ from requorum.init.draft import DraftHost, is_unprivileged
 from requorum.init.target import parse_port
 from requorum.inventory import Ssh
 from requorum.inventory.address import address_fault, name_fault
+from requorum.inventory.this_machine import is_loopback, is_this_machine
 
 # If several spellings are set, Ansible uses the last one, whichever group or host sets it.
 HOST = ("ansible_host", "ansible_ssh_host")
@@ -33,7 +35,7 @@ _PASSWORDS = {
 _SSH_ARGUMENTS = ("ansible_ssh_args", "ansible_ssh_common_args", "ansible_ssh_extra_args")
 _ROUTE = re.compile(r"proxy(command|jump)|(^|\s)-[JF]|\{[{%]", re.IGNORECASE)
 _TEMPLATE = re.compile(r"\{[{%#]")
-_SSH_CONNECTIONS = ("ssh", "smart", "paramiko", "paramiko_ssh")
+_CONNECTIONS = ("local", "ssh", "smart", "paramiko", "paramiko_ssh")
 
 
 @dataclass
@@ -69,6 +71,15 @@ class Translator:
         self._note_the_rest(name, variables)
         # A name may be anything in Ansible, such as an IPv6 address.
         valid = name if name_fault(name) is None else "host-" + re.sub(r"[^A-Za-z0-9]+", "-", name).strip("-")[-58:]
+        if variables.get("ansible_connection") in ("local", "ansible.builtin.local", "ansible.legacy.local"):
+            here = socket.gethostname() if is_loopback(address or valid) else address or valid
+            if is_this_machine(here):
+                return DraftHost(valid, here, ssh, is_local=True)
+            self._note(
+                name,
+                "ansible_connection is local, but the address is not this machine's, so SSH is used. "
+                "Set `connection: local` for the host that you run Requorum on.",
+            )
         if address is None:
             remark = "Its address is unknown: set `address` unless SSH reaches it by this name."
             return DraftHost(valid, valid, ssh, (remark,), is_guess=True)
@@ -139,7 +150,7 @@ class Translator:
                     f"{name} was not copied. If it sets a jump host, set `jump_host`, or ProxyJump in ~/.ssh/config.",
                 )
         for name, supported, note in (
-            ("ansible_connection", _SSH_CONNECTIONS, "is not ssh, but Requorum reaches every host over SSH."),
+            ("ansible_connection", _CONNECTIONS, "is not ssh or local, so Requorum reaches the host over SSH."),
             ("ansible_become_method", ("sudo",), "is not sudo. Requorum needs sudo, or a login as root."),
         ):
             if isinstance(value := variables.get(name), str) and value.rpartition(".")[2] not in supported:

@@ -120,7 +120,8 @@ def members_table(run: Run) -> str:
     rows = [("host", "reachable", "etcd state", "data", "last index")]
     for name, facts in run.all_hosts.items():
         if isinstance(facts, UnreachableHost):
-            reachable = "SSH error" if facts.alive and not facts.jump else "no"
+            failure = "error" if facts.is_local else "SSH error"
+            reachable = failure if facts.alive and not facts.jump else "no"
             rows.append((name, reachable, "-" if name in run.survey else "client only", "-", "-"))
         elif isinstance(facts, HostFacts):
             diagnosis = run.current_diagnosis

@@ -19,7 +19,7 @@ def requorum_host(request: pytest.FixtureRequest) -> str:
     """The name of the test's host. The test is skipped if the survey did not reach it."""
     name = str(request.param)
     if isinstance(surveyed := run_of(request.config).all_hosts.get(name), UnreachableHost):
-        skip(f"{name} is unreachable over SSH: {surveyed.reason}")
+        skip(f"{name} is unreachable{'' if surveyed.is_local else ' over SSH'}: {surveyed.reason}")
     return name
 
 

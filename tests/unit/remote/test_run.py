@@ -27,7 +27,7 @@ from requorum.remote import (
     harmless,
 )
 from requorum.remote import script as wire
-from requorum.remote.channel import open_session
+from requorum.remote.ssh_session import open_session
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true
 
 Connect = Callable[[EtcdHost], Remote]
@@ -235,7 +235,7 @@ def test_connection_that_drops_before_a_change_is_sent(
             assert becomes_true(lambda: sessions[-1].closed)
         return sessions[-1]
 
-    monkeypatch.setattr("requorum.remote.client.open_session", open_and_drop)
+    monkeypatch.setattr("requorum.remote.connection.open_session", open_and_drop)
     drops = 1
     assert remote.run(f"echo x >> {tmp_path / 'log'}", change=True).exit == 0
     assert (tmp_path / "log").read_text() == "x\n"
