@@ -16,9 +16,12 @@ from requorum.init.errors import MemberListError
 from requorum.init.members import Membership, Peer, find_members, read_facts, unreadable_error
 from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.inventory.address import address_fault, canonical_address, name_fault
+from requorum.inventory.ssh_config import current_user
+from requorum.inventory.this_machine import is_this_machine
 from requorum.parsing.urls import THIS_MACHINE
 from requorum.remote import UnreachableError
 from requorum.remote.prepare import prepare_logins
+from requorum.remote.sudo import uses_sudo
 
 _AddressOf = Callable[[Peer], str]
 
@@ -31,8 +34,14 @@ def draft_from_host(given: DraftHost, unit: str = "") -> tuple[Draft, dict[str, 
         error = unreadable_error(first.error)
         has_no_ssh = type(first.error) is UnreachableError and not first.error.jump
         raise MemberListError(*error.args, advise_talos(given.address)) if has_no_ssh else error
-    draft = draft_from_members(find_members(read_facts(first.host, unit)), first.host)
-    probes = probe_all(draft.etcd)
+    membership = find_members(read_facts(first.host, unit))
+    if given.is_local:
+        # A peer address identifies the machine better than its name, and shows how to reach the other hosts.
+        own = (one for peer in membership.peers if peer.is_source for one in peer.peer_hosts if is_this_machine(one))
+        given = replace(given, address=next(own, given.address))
+        first = replace(first, host=given)
+    draft = draft_from_members(membership, first.host)
+    probes = probe_all(draft.etcd, current_user() if given.is_local and uses_sudo(given) else None)
     source = next(host for host in draft.etcd if host.address == given.address)
     if probes[source.name].error is not None:
         # Under the member's name, other ssh_config settings or host keys apply. Keep the name that is known to work.
@@ -46,7 +55,7 @@ def draft_from_members(membership: Membership, given: DraftHost) -> Draft:
     peers, notes = membership.peers, list(membership.notes)
     source = next(peer for peer in peers if peer.is_source)
     address_of, ssh = _addressing(given.address, source), given.ssh
-    if address_of is None and len(peers) > 1:
+    if address_of is None and len(peers) > 1 and not given.is_local:
         notes.append(
             f"SSH reaches this member at {given.address}, which is none of its addresses in etcd. The other hosts have "
             "their peer addresses: correct them if SSH needs others."
