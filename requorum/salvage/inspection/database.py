@@ -10,7 +10,7 @@ from typing import BinaryIO
 from requorum import progress
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.backups.key_store import SnapshotStore
-from requorum.backups.snapshot_file import FileImage, _hash
+from requorum.backups.snapshot_file import FileImage, hash_image
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
@@ -43,7 +43,7 @@ def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:
         return found
     needed = meta.pages * meta.page_size
     with ThreadPoolExecutor(max_workers=1) as pool:
-        hashed = pool.submit(_hash, image, size - trailer, size) if found.has_checksum else None
+        hashed = pool.submit(hash_image, image, size - trailer, size) if found.has_checksum else None
         try:
             with progress.task("Read the database", total=needed) as task:
                 store = SnapshotStore(FileImage(file, task))
