@@ -46,9 +46,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Write the file, and return the exit code."""
+    from requorum.backups.catalog import open_folder
     from requorum.backups.plain_copy import load_backup, reading
     from requorum.backups.snapshot_file import SnapshotError
-    from requorum.engine.backups.catalog import open_folder
     from requorum.parsing.location import parse_location
     from requorum.remote import LocalDiskFullError
 

@@ -11,13 +11,13 @@ from datetime import timedelta
 
 import pytest
 
+from requorum.backups.catalog import open_backup, open_backups, open_folder, prune
 from requorum.backups.format import Backup, Manifest
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.backups.stores import s3
 from requorum.backups.stores.base import StoreError
 from requorum.backups.stores.s3_client import S3Client
-from requorum.engine.backups.catalog import open_backup, open_backups, open_folder, prune
 from requorum.engine.snapshots.search import search_bucket
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url
@@ -29,7 +29,7 @@ __all__ = ["world"]
 
 UPLOADER = """
 import sys
-from requorum.engine.backups.catalog import open_backups
+from requorum.backups.catalog import open_backups
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine.snapshots.search import search_bucket
 from requorum.backups.plain_copy import copy_from_backup

@@ -18,6 +18,7 @@ from shlex import quote
 from requorum.audit.journal.file import Journal
 from requorum.audit.text import size
 from requorum.backups import format as backup_dir
+from requorum.backups.catalog import Pruned, open_backups, prune
 from requorum.backups.format import Backup, Manifest, SavedFile
 from requorum.backups.staging import Staging
 from requorum.backups.stores.base import StoreError
@@ -27,7 +28,6 @@ from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis import backup_source
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
-from requorum.engine.backups.catalog import Pruned, open_backups, prune
 from requorum.engine.backups.hosts import open_remotes, survey_hosts, workspace
 from requorum.engine.backups.lineage import find_bumps, find_predecessors
 from requorum.engine.backups.verification import read_saved_snapshot, verify_v2

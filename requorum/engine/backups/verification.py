@@ -14,12 +14,12 @@ from pathlib import Path, PurePosixPath
 
 from requorum import invocation
 from requorum.audit.integrity.verify import Status
+from requorum.backups.catalog import open_backup
 from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.backups.stores.base import StoreError
 from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
-from requorum.engine.backups.catalog import open_backup
 from requorum.engine.backups.trial import try_restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys

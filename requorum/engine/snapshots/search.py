@@ -16,6 +16,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
+from requorum.backups.catalog import open_backups
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, MAGIC_BYTES, format_of
 from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
 from requorum.backups.snapshot_file import SnapshotError, read_local
@@ -23,7 +24,7 @@ from requorum.backups.stores.base import StoreError
 from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, needs_snapshot, with_snapshots
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.backups.catalog import backups_location, open_backups
+from requorum.engine.backups.catalog import backups_location
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.state import snapshot_files

@@ -13,12 +13,12 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
+from requorum.backups.catalog import open_backups, open_folder
 from requorum.backups.format import Backup, BackupError, LocalFolder, read_backup
 from requorum.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
 from requorum.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.backups.unpack import is_archive, read_any, read_archive, read_newest
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, list_snapshots
-from requorum.engine.backups.catalog import open_backups, open_folder
 from requorum.engine.snapshots.search import (
     describe_backup,
     find_skipped,

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
+from requorum.backups.catalog import open_backups
 from requorum.diagnosis.preflight.capacity import quota_bytes
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.backups.catalog import backups_location, open_backups
+from requorum.engine.backups.catalog import backups_location
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 

@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from requorum.backups.catalog import open_backups, open_folder
 from requorum.backups.stores import s3_streams
 from requorum.backups.stores.base import StoreError
 from requorum.backups.stores.s3_client import QUICK, S3Client
-from requorum.engine.backups.catalog import inspect_newest_backup, open_backups, open_folder
+from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.inventory import InventoryError, load
 from requorum.parsing.location import S3Url
 from tests.unit.engine.backups.test_catalog import inventory

@@ -12,10 +12,11 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from requorum.backups.catalog import Pruned, prune
 from requorum.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.engine.backups.catalog import Pruned, inspect_newest_backup, prune
+from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.engine.snapshots.search import suggest_snapshots
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load

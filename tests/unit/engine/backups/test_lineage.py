@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from requorum.backups import catalog as store
+from requorum.backups.catalog import Pruned
 from requorum.backups.format import Backup, list_backups
 from requorum.backups.key_store import KeyValue
-from requorum.engine.backups import catalog as store
-from requorum.engine.backups.catalog import Pruned
 from requorum.engine.backups.lineage import find_bumps, find_predecessors, has_same_history
 from requorum.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
 from tests.unit.engine.backups.test_catalog import saved
