@@ -21,6 +21,7 @@ from requorum.cli import (
     json_output,
     pytest_run,
     report,
+    salvage,
     verify,
 )
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
@@ -34,6 +35,7 @@ COMMANDS = {
     "plan": pytest_run,
     "recover": pytest_run,
     "abort": pytest_run,
+    "salvage": salvage,
     "explain": explain,
     "verify": verify,
     "extract": extract,

@@ -5,11 +5,14 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from itertools import count
 from pathlib import Path
 
 from requorum import invocation
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, warn
+from requorum.cli.json_output import add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.cli.salvage import advice_for, refuse
 from requorum.parsing.identity import parse_identity_paths
 
 _DETAILS = """\
@@ -24,8 +27,10 @@ examples:
   requorum history -i prod.yaml
   requorum history -i prod.yaml --prefix /registry/secrets/
   requorum history -i prod.yaml --restore snapshot.db
+  requorum history etcd-copy nightly.db
 """
 _UNCHANGED = "Nothing was changed."
+_NOT_SHOWN = f"No history can be shown. {_UNCHANGED}"
 
 
 def add_parser(subparsers: Subparsers, name: str) -> None:
@@ -33,11 +38,12 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     parser = subparsers.add_parser(
         name,
         help="find the revision before a deletion; changes nothing",
-        usage="%(prog)s -i FILE [--prefix PREFIX] [options]",
+        usage="%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]",
         description=_DETAILS,
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
+    add("paths", nargs="*", metavar="PATH", type=path_argument, help="read these local files instead of a cluster")
     add("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help="the cluster's inventory")
     add("--prefix", default="", help="count only the keys that begin with this")
     add("--limit", metavar="N", type=count_of("deletions"), default=10, help="show up to N deletions (default: 10)")
@@ -46,6 +52,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("--reports", metavar="DIR", type=path_argument, help="where earlier runs are (default: ./reports)")
     add("--ask-pass", action="store_true", help="ask for the SSH password")
     add("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    add_option(parser)
 
 
 def _snapshot(text: str) -> str:
@@ -57,30 +64,52 @@ def _snapshot(text: str) -> str:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
+def _unused_name() -> Path:
+    names = (f"salvaged-{number}.db" if number > 1 else "salvaged.db" for number in count(1))
+    return Path(next(name for name in names if not os.path.lexists(name)))
+
+
 def run(args: argparse.Namespace) -> int:
     """Read the history, print it, and return the exit code."""
     try:
         identities = parse_identity_paths(args.identity)
     except ValueError as error:
         args.parser.error(str(error))
-    inventory = load_cluster(args, "history", _UNCHANGED)
-    if inventory is None:
+    if args.paths and (args.inventory or args.restore or args.reports or args.ask_pass or args.ask_become_pass):
+        args.parser.error(
+            "Paths cannot be combined with -i, --restore, --reports or a password. Give each file as a path."
+        )
+    if not args.paths and not args.inventory:
+        args.parser.error("No inventory was given. Name it with `-i FILE`, or give the paths of etcd's files.")
+    inventory = load_cluster(args, "history", _UNCHANGED) if args.inventory else None
+    if args.inventory and inventory is None:
         return USAGE_ERROR
 
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.engine.replay.history import read_history
+    from requorum.backups.snapshot_file import SnapshotError
+    from requorum.engine.replay.history import read_history, read_local_history
     from requorum.plugin import signals
-    from requorum.plugin.output.history import describe_history
+    from requorum.plugin.output.history import describe_history, history_fields
     from requorum.remote import RemoteError
+    from requorum.salvage.advice import RECOVERY
+    from requorum.salvage.inputs import open_inputs
 
     snapshot = str(args.restore or "")
     invocation.remember_snapshot(snapshot)
     invocation.remember_identities(identities)
-    inventory = inventory.with_identities(identities)
+    advice = RECOVERY if inventory else advice_for(args.paths, _unused_name(), identities)
     signals.install_handlers()
     try:
         with ProgressDisplay(sys.stderr).running():
-            history = read_history(inventory, (args.reports or Path("reports")).absolute(), snapshot)
+            if inventory:
+                reports = (args.reports or Path("reports")).absolute()
+                history = read_history(inventory.with_identities(identities), reports, snapshot)
+            else:
+                with open_inputs(args.paths, identities) as inputs:
+                    history = read_local_history(inputs, advice)
+    except SnapshotError as error:
+        refuse(args.document, _NOT_SHOWN, [error.problem])
+        return USAGE_ERROR
     except RemoteError as error:
         warn("FAILED", f"The history could not be read. {_UNCHANGED}")
         warn("reason", f"{error.host}: {error.found}")
@@ -90,13 +119,14 @@ def run(args: argparse.Namespace) -> int:
         warn("warning", f"The files of {host.name} were not read: {host.reason}", host.advice)
     for text in history.skipped:
         warn("warning", text)
+    args.document.update(warnings=list(history.skipped), unreachable=[host.name for host in history.unreachable])
     if not history.reaches:
-        warn("REFUSED", f"No history can be shown. {_UNCHANGED}")
-        for problem in history.problems:
-            warn("reason", f"[{problem.code}] {problem.headline}")
-            warn("next", problem.remedy)
+        refuse(args.document, _NOT_SHOWN, history.problems)
         return REFUSED
-    text = describe_history(history.reaches, os.fsencode(args.prefix), args.limit, history.repeated)
+    shown = history.reaches, os.fsencode(args.prefix), args.limit, history.repeated, advice
+    if args.json:
+        args.document.update({"class": "shown", "message": "The history was read.", **history_fields(*shown)})
+    text = describe_history(*shown)
     encoding = sys.stdout.encoding or "utf-8"
     print(text.encode(encoding, "backslashreplace").decode(encoding))
     return 0

@@ -36,7 +36,7 @@ class Sandbox(ABC):
     """A place where an etcd of some version runs in isolation. `host` is empty for this machine."""
 
     def __init__(self, host: str, version: str, advice: Advice) -> None:
-        self._host, self._version, self._advice = host, version, advice
+        self._host, self.version, self._advice = host, version, advice
 
     def replay(
         self, base: Snapshot | None, entries: Iterable[Entry], revision: int, into: Path, key_count: int | None
@@ -85,7 +85,7 @@ class Sandbox(ABC):
             return []
         keys = "" if key_count is None else f" with {key_count} keys"
         summary = (
-            f"etcd {self._version} replayed the WAL to revision {result.revision} with {result.key_count} keys, "
+            f"etcd {self.version} replayed the WAL to revision {result.revision} with {result.key_count} keys, "
             f"but Requorum had predicted revision {revision}{keys}. The result is not used."
         )
         remedy = f"Report this as a bug. To continue, {self._advice.alternatives}"
@@ -101,7 +101,7 @@ class Sandbox(ABC):
 
     def _failure(self, error: str, remedy: str = "") -> SnapshotError:
         reason = recorded_errors(_STACK_TRACE.sub("", error)).strip()[:1500]
-        summary = f"The WAL could not be replayed in a sandbox with etcd {self._version}.\n{reason}"
+        summary = f"The WAL could not be replayed in a sandbox with etcd {self.version}.\n{reason}"
         usual = f"If the message points to this host, correct that and rerun. Otherwise {self._advice.alternatives}"
         return SnapshotError(Problem("replay-failed", self._host, summary, remedy or usual))
 

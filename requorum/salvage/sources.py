@@ -101,6 +101,23 @@ class Sources:
         faults = [] if self._given else [base.fault for base in self._bases.copies]
         return [*dict.fromkeys(filter(None, faults)), *self._describe_unread()]
 
+    def describe_damage(self) -> list[str]:
+        """Return a sentence for each file that has been found damaged, or of another history."""
+        log = self._wals.read()
+        strangers = [f"The WAL {wal.label} belongs to another history, and is not used." for wal in log.strangers]
+        return findings.describe_damage(log, self._known(), self._linker.mismatches) + strangers
+
+    def describe_unrelated(self, chosen: Replay) -> list[str]:
+        """Return a sentence for each member's database that has no member in common with a replay."""
+        ids = chosen.entries.node_ids.union(
+            (one.node_id for one in chosen.entries.changes), chosen.base.member_ids if chosen.base else ()
+        )
+        return [
+            f"{base.source} is from another cluster, or a restore lies between the two. Its data is not used."
+            for base in self._bases.own
+            if base.revision > 1 and base.member_ids and ids.isdisjoint(base.member_ids)
+        ]
+
     def _describe_unread(self) -> list[str]:
         return [*findings.describe_unread(self._bases.unread), *filter(None, [self._bases.bucket_failure])]
 

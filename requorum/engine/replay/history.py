@@ -18,15 +18,11 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.remote import Remote
 from requorum.remote.etcd_login import EtcdLogin
+from requorum.salvage.advice import RECOVERY, Advice
+from requorum.salvage.inputs import Input
 from requorum.salvage.reach import Reach
+from requorum.salvage.rebuild import open_sources
 from requorum.salvage.sources import Sources
-
-_NO_REVISION = Problem(
-    "revision-unreachable",
-    "",
-    "No WAL with writes was found that reaches back to the cluster's first entry, or to a snapshot or backup.",
-    "If you have a snapshot of this cluster in another place, name it with `--restore`.",
-)
 
 
 @dataclass(frozen=True)
@@ -73,4 +69,22 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
         present = find_restored_cluster(reached)
         asked = present.restore.replayed if present else None
         repeated = asked.target if asked and not asked.restore and not given else None
-        return History(unreachable, reaches, () if reaches else [_NO_REVISION], repeated, sources.describe_skipped())
+        return History(
+            unreachable, reaches, () if reaches else [_no_revision(RECOVERY)], repeated, sources.describe_skipped()
+        )
+
+
+def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
+    """Read the WALs among local files. Raises SnapshotError and LocalDiskFullError."""
+    with open_sources(inputs, advice) as sources:
+        reaches = sources.reachable()
+        skipped = [*(note for one in inputs for note in one.notes), *sources.describe_damage()]
+    for one in inputs:
+        one.require_unchanged()
+    return History((), reaches, () if reaches else [_no_revision(advice)], skipped=skipped)
+
+
+def _no_revision(advice: Advice) -> Problem:
+    summary = "No WAL with writes was found that reaches back to the cluster's first entry, or to a snapshot or backup."
+    remedy = f"If you have a snapshot of this cluster in another place, name it {advice.naming}."
+    return Problem("revision-unreachable", "", summary, remedy)

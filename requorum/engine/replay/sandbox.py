@@ -88,7 +88,7 @@ class _HostSandbox(Sandbox):
         """Replay the WAL in the file `wal`. Return the size of the result, and etcd's errors."""
         remote, facts = self._remote, self._facts
         with sandbox_programs(remote, facts) as (current, adapt):
-            self._version = current.machine.etcd_version
+            self.version = current.machine.etcd_version
             if base:
                 require(check_versions(base, [current]))
                 Upload(remote, base, work).send()

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from requorum import invocation
 from requorum.audit.text import visible
-from requorum.decisions import Decisions
 from requorum.etcd.storage.deletions import DeletionGroup, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
+from requorum.salvage.advice import RECOVERY, Advice
 
 if TYPE_CHECKING:
     from requorum.salvage.reach import Reach
@@ -20,15 +19,66 @@ _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "
     "If you have one, name it with `--restore SNAPSHOT`."
 )
-_OLDER = "To look further back, name an older snapshot with `--restore SNAPSHOT`."
+_OLDER = "To look further back, name an older snapshot {}."
 
 
-def describe_history(reaches: Sequence[Reach], prefix: bytes, limit: int, repeated: int | None = None) -> str:
+def describe_history(
+    reaches: Sequence[Reach], prefix: bytes, limit: int, repeated: int | None = None, advice: Advice = RECOVERY
+) -> str:
     """Return the ranges of revisions, and the `limit` largest deletions of keys with a prefix.
 
     The command for the revision `repeated` names its base, so that it differs from the one that made the present cluster.
     """
     reaches = sorted(reaches, key=lambda one: not one.is_current)
+    found = _find_deletions(reaches, prefix)
+    blocks = [*map(_range, reaches), *(_deletion(*one, repeated, advice) for one in found[:limit])]
+    if not any(one.is_current for one in reaches):
+        blocks.append(labelled("warning", _NO_PRESENT))
+    if not found:
+        which = f" with the prefix {_quoted(prefix)}" if prefix else ""
+        blocks.append(labelled("deleted", f"No key{which} was deleted in these revisions."))
+        if all(one.timeline.first_revision > 1 for one in reaches):
+            blocks.append(labelled("next", _OLDER.format(advice.naming)))
+    else:
+        notes = [f"Returning to a revision undoes every later write, to any key. {advice.safeguard}"]
+        if len(found) > limit:
+            notes.append(f"This shows {limit} of {len(found)} deletions. Use `--prefix` or `--limit` to see others.")
+        blocks.append(labelled("note", *notes))
+    return "\n\n".join(blocks)
+
+
+def history_fields(
+    reaches: Sequence[Reach], prefix: bytes, limit: int, repeated: int | None, advice: Advice
+) -> dict[str, object]:
+    """Return what `describe_history` shows, as JSON fields."""
+    reaches = sorted(reaches, key=lambda one: not one.is_current)
+    found = _find_deletions(reaches, prefix)
+    ranges = [
+        {
+            "first": one.timeline.first_revision,
+            "last": one.timeline.last_revision,
+            "current": one.is_current,
+            "base": one.base_label,
+            "wal": one.wal_label,
+        }
+        for one in reaches
+    ]
+    deletions = [
+        {
+            "first": group.first,
+            "last": group.last,
+            "current": reach.is_current,
+            "keys": group.count,
+            "prefix": group.common_prefix.decode(errors="backslashreplace"),
+            "by_lease": group.by_lease,
+            "command": _undo_command(group, reach, restore, repeated, advice),
+        }
+        for group, reach, restore in found[:limit]
+    ]
+    return {"ranges": ranges, "deletions": deletions, "deletion_count": len(found)}
+
+
+def _find_deletions(reaches: Sequence[Reach], prefix: bytes) -> list[tuple[DeletionGroup, Reach, str | None]]:
     found: list[tuple[DeletionGroup, Reach, str | None]] = []
     for at, reach in enumerate(reaches):
         # Without a bump, two histories use the same numbers, and `--to-revision` chooses the earlier in this list.
@@ -40,20 +90,15 @@ def describe_history(reaches: Sequence[Reach], prefix: bytes, limit: int, repeat
         ]
     # Leases end all the time, so they must not push a mistake off the list.
     found.sort(key=lambda one: (one[0].by_lease, -one[0].count, -one[0].last))
-    blocks = [*map(_range, reaches), *(_deletion(*one, repeated) for one in found[:limit])]
-    if not any(one.is_current for one in reaches):
-        blocks.append(labelled("warning", _NO_PRESENT))
-    if not found:
-        which = f" with the prefix {_quoted(prefix)}" if prefix else ""
-        blocks.append(labelled("deleted", f"No key{which} was deleted in these revisions."))
-        if all(one.timeline.first_revision > 1 for one in reaches):
-            blocks.append(labelled("next", _OLDER))
-    else:
-        notes = ["Returning to a revision undoes every later write, to any key. The current data is backed up first."]
-        if len(found) > limit:
-            notes.append(f"This shows {limit} of {len(found)} deletions. Use `--prefix` or `--limit` to see others.")
-        blocks.append(labelled("note", *notes))
-    return "\n\n".join(blocks)
+    return found
+
+
+def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None, advice: Advice) -> str:
+    if restore is None or group.before not in reach.timeline:
+        return ""
+    if group.before == repeated:
+        restore = restore or reach.base.source
+    return advice.command(group.before, restore or None, accept_loss=True)
 
 
 def _range(reach: Reach) -> str:
@@ -69,7 +114,7 @@ def _range(reach: Reach) -> str:
     return visible("\n".join(lines))
 
 
-def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None) -> str:
+def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None, advice: Advice) -> str:
     what = plural(group.count, "key")
     if container := container_of(group.container):
         what = f"The {container[0]} {_quoted(container[1])}, with {what},"
@@ -83,19 +128,17 @@ def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated:
     # This line is not wrapped, which would change the spaces in a key.
     line = f"{'deleted':{LABEL_WIDTH}}{what} {when}{', when a lease ended' if group.by_lease else ''}."
     if group.before not in reach.timeline:
-        return f"{line}\n{labelled('undo', 'This deletion had already begun in the base.', _OLDER)}"
+        return (
+            f"{line}\n{labelled('undo', 'This deletion had already begun in the base.', _OLDER.format(advice.naming))}"
+        )
     if restore is None:
-        advice = (
+        text = (
             f"A newer history has revision {group.before} too, so the number alone would restore other data. "
             f"Run this command again with `--restore SNAPSHOT`, and name a snapshot from revision {group.before} "
             "or earlier that belongs only to the old data."
         )
-        return f"{line}\n{labelled('undo', advice)}"
-    if group.before == repeated:
-        restore = restore or reach.base.source
-    command = invocation.command(
-        "recovery", restore=restore or None, to_revision=str(group.before), adding=Decisions(accept_loss=True)
-    )
+        return f"{line}\n{labelled('undo', text)}"
+    command = _undo_command(group, reach, restore, repeated, advice)
     return f"{line}\n{labelled('undo', f'  {command}')}"
 
 

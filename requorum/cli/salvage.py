@@ -1,0 +1,170 @@
+"""`requorum salvage`: make a snapshot from copies of etcd's files."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shlex
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from requorum import invocation
+from requorum.cli.cluster import FAILED, REFUSED, warn
+from requorum.cli.json_output import Document, add_option
+from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.parsing.identity import parse_identity_paths
+
+if TYPE_CHECKING:
+    from requorum.etcd.snapshot import Snapshot
+    from requorum.problems import Problem
+    from requorum.salvage.advice import Advice
+    from requorum.salvage.sources import Replay
+
+_DETAILS = """\
+Make the best possible snapshot from data directories, databases, snapshots,
+backups or archives of one cluster, even if they are damaged. Needs no
+inventory and no root, and never changes the given files."""
+_EXAMPLES = """\
+exit codes:
+  0 written   1 failed   2 interrupted   4 wrong input   6 refused
+
+examples:
+  requorum salvage etcd-copy -o snapshot.db
+  requorum salvage node1.tar.gz node2.tar.gz nightly.db -o snapshot.db
+  requorum salvage etcd-copy -o snapshot.db --to-revision 4711 --accept-loss
+"""
+_UNWRITTEN = "No snapshot was written. Nothing was changed."
+
+
+def add_parser(subparsers: Subparsers, name: str) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        name,
+        help="make a snapshot from copies of etcd's files",
+        usage="%(prog)s PATH... -o FILE [options]",
+        description=_DETAILS,
+        epilog=_EXAMPLES,
+    )
+    add = parser.add_argument
+    add("paths", nargs="+", metavar="PATH", type=path_argument, help="the files to read")
+    add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
+    add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
+    add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
+    add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay with this etcd (default: the one in PATH)")
+    add("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
+    add_option(parser)
+
+
+def _revision(text: str) -> int | None:
+    if text == "latest":
+        return None
+    if not (re.fullmatch("[0-9]{1,19}", text) and int(text)):
+        raise argparse.ArgumentTypeError(f"expected a positive whole number or `latest`, found {text!r}")
+    return int(text)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Write the snapshot, say how to restore it, and return the exit code."""
+    from contextlib import ExitStack
+
+    from requorum.audit.progress_display import ProgressDisplay
+    from requorum.backups.snapshot_file import SnapshotError
+    from requorum.plugin import signals
+    from requorum.remote import RemoteError, temp_directory
+    from requorum.salvage.inputs import open_inputs
+    from requorum.salvage.local_etcd import find_etcd
+    from requorum.salvage.output import OutputError, check_output, write_output
+    from requorum.salvage.rebuild import open_sources, rebuild
+
+    try:
+        identities = parse_identity_paths(args.identity)
+    except ValueError as error:
+        args.parser.error(str(error))
+    signals.install_handlers()
+    advice = advice_for(args.paths, args.output, identities, args.etcd)
+    etcd = find_etcd(args.etcd or "etcd", advice)
+    if args.etcd is not None and not (args.etcd and etcd):
+        args.parser.error(f"--etcd: {args.etcd!r} is not an etcd program that runs on this machine.")
+    has_begun = False
+    try:
+        check_output(args.output)
+        with ProgressDisplay(sys.stderr).running(), ExitStack() as cleanup:
+            inputs = cleanup.enter_context(open_inputs(args.paths, identities))
+            check_output(args.output, inputs)
+            has_begun, into = True, cleanup.enter_context(temp_directory())
+            sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else ""))
+            chosen, result = rebuild(sources, args.to_revision, etcd, advice, into, accept_loss=args.accept_loss)
+            args.document["sha256"] = write_output(result, args.output, inputs)
+            signals.ignore()
+    except OutputError as error:
+        sys.stderr.write(f"ERROR: {error}\n       Name another file with `-o`. {_UNWRITTEN}\n")
+        return FAILED if has_begun else USAGE_ERROR
+    except SnapshotError as error:
+        refuse(args.document, _UNWRITTEN, [error.problem])
+        return REFUSED if has_begun else USAGE_ERROR
+    except RemoteError as error:
+        warn("FAILED", _UNWRITTEN)
+        warn("reason", error.found)
+        warn("next", error.advice)
+        return FAILED
+    _report(args, chosen, result, sources.highest_revision, [note for one in inputs for note in one.notes])
+    return 0
+
+
+def advice_for(paths: Sequence[Path], output: Path, identities: Sequence[Path], etcd: str | None = None) -> Advice:
+    """Return the advice whose commands salvage these paths."""
+    from requorum.salvage.advice import PathAdvice
+
+    keys = [word for path in identities for word in ("--identity", invocation.key_file(str(path)))]
+    return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *(["--etcd", etcd] if etcd else [])])
+
+
+def refuse(document: Document, headline: str, problems: Sequence[Problem]) -> None:
+    """Print a refusal, and add it to the JSON document."""
+    warn("REFUSED", headline)
+    for problem in problems:
+        warn("reason", f"[{problem.code}] {problem.headline}")
+        warn("next", problem.remedy)
+    document["message"] = "\n".join([headline, *(one.headline for one in problems)])
+    document.update(codes=[one.code for one in problems], next=[one.remedy for one in problems])
+
+
+def _word(path: Path) -> str:
+    return f"./{path}" if str(path).startswith(("-", "~")) else str(path)
+
+
+def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest: int, notes: Sequence[str]) -> None:
+    from requorum.audit.integrity.verify_text import show
+    from requorum.audit.text import visible
+    from requorum.etcd.bump import MARGIN
+    from requorum.etcd.versions import release_of
+    from requorum.plugin.output.layout import labelled, plural
+
+    tool = "ETCDCTL_API=3 etcdctl" if () < release_of(result.etcd_version) < (3, 5) else "etcdutl"
+    restore = f"{tool} snapshot restore {shlex.quote(_word(args.output))} --data-dir restored.etcd"
+    steps = [
+        "Stop every old member. Restore on each host, and add its `--name`, `--initial-cluster` and "
+        "`--initial-advertise-peer-urls`:"
+    ]
+    bump = MARGIN + highest - result.revision if result.is_kubernetes else 0
+    if bump:
+        restore += f" --bump-revision {bump} --mark-compacted"
+        steps.insert(0, "Kubernetes needs a revision bump, which the tools of etcd 3.4.27, 3.5.10 and later can make.")
+    steps.append(f"  {restore}")
+    message = f"{args.output} has {plural(result.key_count, 'key')} at revision {result.revision}."
+    base, warnings = chosen.base.label if chosen.base else "", [*notes, *chosen.notes]
+    rows = [
+        ("SALVAGED", message),
+        ("base", f"  {base or 'None is needed, because the WAL begins with the first entry.'}"),
+        ("WAL", f"  {chosen.wal_label or 'Nothing had to be replayed.'}"),
+        ("loss", "\n".join(chosen.losses) or "None. The snapshot has every write that these files record."),
+        *(("note", text) for text in warnings),
+        ("next", "\n".join(steps)),
+    ]
+    args.document.update({"class": "salvaged"}, message=message, next=[rows[-1][1]], output=str(args.output.absolute()))
+    args.document.update(revision=result.revision, keys=result.key_count, base=base, wal=chosen.wal_label)
+    args.document.update(losses=chosen.losses, warnings=warnings, bump=bump)
+    show(visible("\n".join(labelled(*row) for row in rows)))

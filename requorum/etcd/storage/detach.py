@@ -1,0 +1,27 @@
+"""Detach a copy of a database from its cluster, as `snapshot restore` does. bbolt has no checksums on these pages."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+
+from requorum.etcd.storage.bolt_pages import BUCKET_HEADER, HEAD, HEADER, LEAF, Bucket, bucket
+from requorum.etcd.storage.bolt_reader import Range, Reader
+
+
+def plan_detachment() -> Generator[list[Range], list[bytes], list[tuple[int, bytes]]]:
+    """Read the edits, as offsets and bytes, after which a database has no members and has applied no entry.
+
+    The protocol is that of `read_db`.
+    """
+    [head] = yield [(0, HEAD)]
+    reader, edits = Reader(head), []
+    if index := (yield from reader.locate(b"meta", b"consistent_index")):
+        edits.append((index[0], bytes(len(index[1]))))
+    root = yield from reader._leaf_of(b"members", Bucket(reader.meta.root, None))
+    if root is not None and (entry := root.locate(b"members")):
+        size = reader.meta.page_size
+        at = bucket(b"members", entry[1]).root * size or root.id * size + entry[0] + BUCKET_HEADER
+        [header] = yield [(at, HEADER.size)]
+        number, _, _, overflow = HEADER.unpack(header)
+        edits.append((at, HEADER.pack(number, LEAF, 0, overflow)))
+    return edits

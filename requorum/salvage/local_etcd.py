@@ -1,0 +1,137 @@
+"""Replay a WAL with an etcd on this machine, without privileges and without etcd's other programs.
+
+Invariant: that etcd knows no network address. Its own URLs and its peer's are Unix sockets in a private directory, and the
+old members are removed from its copy of the database before it starts.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import re
+import shutil
+import signal
+import subprocess
+from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from requorum import progress
+from requorum.backups.file_types import BLOCK
+from requorum.backups.snapshot_file import FileImage, SnapshotError
+from requorum.changes import sandbox
+from requorum.changes.replay import FLAGS
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.backend import serve_image
+from requorum.etcd.storage.detach import plan_detachment
+from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
+from requorum.etcd.versions import release_of
+from requorum.problems import Problem
+from requorum.remote import temp_directory
+from requorum.salvage.advice import Advice
+from requorum.salvage.sandbox import Sandbox
+
+_PEERS = {name: f"unix://{name}:0" for name in PEERS}
+"""etcd takes `HOST:PORT` as the name of a socket in its working directory."""
+_CLIENTS = "unix://clients:0"
+_FATAL = re.compile(r"panic|fatal|C \|")
+_ENVIRONMENT = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if platform.machine() == "aarch64" else {}
+"""Without this, etcd 3.4 does not start on ARM."""
+
+
+def find_etcd(program: str, advice: Advice) -> LocalSandbox | None:
+    """Return the sandbox for a program's name or path; None unless that is an etcd that runs."""
+    if (found := shutil.which(program)) is None:
+        return None
+    path = os.path.abspath(found)
+    try:
+        done = subprocess.run(
+            [path, "--version"], input=b"", capture_output=True, env=_environment(), timeout=30, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    version = re.search(rb"^etcd Version: (\d+\.\d+\.\d+)", done.stdout, re.MULTILINE)
+    return LocalSandbox(path, version[1].decode(), advice) if version else None
+
+
+class LocalSandbox(Sandbox):
+    """An etcd program on this machine."""
+
+    def __init__(self, program: str, version: str, advice: Advice) -> None:
+        super().__init__("", version, advice)
+        self.program = program
+
+    def _write_log(self, wal: BinaryIO, base: Snapshot | None, entries: Iterable[Entry]) -> SandboxLog:
+        return write_sandbox_log(wal, entries, is_restored=False, peers=_PEERS)
+
+    def _apply(self, base: Snapshot | None, wal: BinaryIO, log: SandboxLog, seconds: int, to: Path) -> str:
+        if base and release_of(self.version) < release_of(base.etcd_version):
+            summary = (
+                f"{base.label} was written by etcd {base.etcd_version}, but {self.program} is etcd {self.version}."
+            )
+            raise SnapshotError(
+                Problem("snapshot-too-new", "", summary, f"Name an etcd {base.etcd_version} with `--etcd PROGRAM`.")
+            )
+        with temp_directory() as work:
+            database, segment = work / "member/snap/db", work / "member/wal" / SEGMENT
+            for path in (database, segment):
+                path.parent.mkdir(mode=0o700, parents=True)
+            with progress.task("Copy the data to the sandbox"), segment.open("wb") as file:
+                shutil.copyfileobj(wal, file)
+                if base:
+                    shutil.copyfile(base.local_path, database)
+                    os.truncate(database, base.size - base.size % BLOCK)
+                    _detach(database)
+            with progress.task(f"Replay {log.count:,} WAL entries"):
+                errors = self._run(work, sandbox.SECONDS + seconds)
+            if not database.exists():
+                raise self._failure(errors)
+            _detach(database)  # before 3.5, a restore would keep the sandbox's peer in the database
+            shutil.move(database, to)
+        return errors
+
+    def _run(self, work: Path, seconds: int) -> str:
+        """Run etcd until it has removed itself. Newer versions exit with an error even then."""
+        words = [
+            self.program, "--name", NAME, "--data-dir", str(work),
+            "--listen-client-urls", _CLIENTS, "--advertise-client-urls", _CLIENTS,
+            "--listen-peer-urls", _PEERS[NAME], "--initial-advertise-peer-urls", _PEERS[NAME],
+            "--initial-cluster", f"{NAME}={_PEERS[NAME]}", *FLAGS.split(),
+        ]  # fmt: skip
+        with (work / "log").open("w+", errors="replace") as log:
+            etcd = subprocess.Popen(
+                words,
+                cwd=work,
+                env=_environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+            try:
+                code = etcd.wait(seconds)
+            except subprocess.TimeoutExpired:
+                raise self._failure(f"etcd did not finish within {seconds} s.") from None
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(etcd.pid, signal.SIGKILL)  # the program may be a script that has started etcd
+                etcd.wait()
+            if code == -signal.SIGKILL:
+                raise self._failure("etcd was killed, perhaps for lack of memory.")
+            log.seek(0)
+            lines = deque(log, maxlen=2000)
+        return "".join([*filter(_FATAL.search, lines)][:5] or [*lines][-3:])
+
+
+def _environment() -> dict[str, str]:
+    """Return an environment without etcd's settings and without proxies."""
+    return {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ} | _ENVIRONMENT
+
+
+def _detach(database: Path) -> None:
+    with database.open("r+b") as file:
+        for offset, data in serve_image(plan_detachment(), FileImage(file)):
+            os.pwrite(file.fileno(), data, offset)

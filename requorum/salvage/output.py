@@ -1,0 +1,85 @@
+"""Write the result of a salvage.
+
+Invariant: the file is private, gets its name only when it is complete, and replaces nothing.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+from requorum import progress
+from requorum.backups.file_types import BLOCK
+from requorum.etcd.snapshot import Snapshot
+from requorum.salvage.inputs import Input
+
+_CHUNK = 4 << 20
+
+
+class OutputError(Exception):
+    """The output cannot be written. The message is a sentence."""
+
+
+def check_output(path: Path, inputs: Sequence[Input] = ()) -> None:
+    """Raise OutputError if a path exists, cannot be created, or is among a member's files. Nothing is written."""
+    parent = Path(os.path.realpath(path.parent))
+    if os.path.lexists(path):
+        raise OutputError(f"{path} already exists, and is never overwritten.")
+    if not os.path.isdir(parent) or not os.access(parent, os.W_OK | os.X_OK):
+        raise OutputError(f"{path.parent} is not a directory that you can write to.")
+    for one in inputs:
+        own = [folder.absolute() for folder in (one.snap_dir, one.wal_dir) if folder]
+        files = [file.resolve() for file in (one.database, *own) if file]
+        own += [folder for file in (*own, *files) for folder in file.parents[:2] if folder.name == "member"]
+        if any(parent.is_relative_to(folder.resolve()) for folder in own):
+            raise OutputError(f"{path} is among the files of {one.label}, which are never written to.")
+
+
+def write_output(snapshot: Snapshot, path: Path, inputs: Sequence[Input]) -> str:
+    """Write a database with the checksum of `snapshot save`, and return the file's SHA-256.
+
+    Raises OutputError, and SnapshotError if an input has changed in the meantime.
+    """
+    digest, body = hashlib.sha256(), snapshot.size - snapshot.size % BLOCK
+    try:
+        with (
+            _published(path) as file,
+            open(snapshot.local_path, "rb") as source,
+            progress.task("Write the snapshot", total=body) as task,
+        ):
+            for at in range(0, body, _CHUNK):
+                data = source.read(min(_CHUNK, body - at))
+                digest.update(data)
+                task.advance(file.write(data))
+            file.write(digest.digest())
+            digest.update(digest.digest())
+            for one in inputs:
+                one.require_unchanged()
+    except OSError as error:
+        raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
+    return digest.hexdigest()
+
+
+@contextmanager
+def _published(path: Path) -> Iterator[BinaryIO]:
+    descriptor, partial = tempfile.mkstemp(prefix=".requorum-", suffix=".part", dir=path.parent)
+    try:
+        with open(descriptor, "wb") as file:
+            yield file
+            file.flush()
+            os.fsync(descriptor)
+        try:
+            os.link(partial, path)
+        except OSError as error:
+            if error.errno not in (errno.EPERM, errno.ENOTSUP, errno.ENOSYS):
+                raise
+            path.touch(mode=0o600, exist_ok=False)  # this file system has no hard links, so reserve the name
+            os.replace(partial, path)
+    finally:
+        Path(partial).unlink(missing_ok=True)

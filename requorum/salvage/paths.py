@@ -1,0 +1,171 @@
+"""Provide a salvage with local files. They are only read.
+
+The user has named every database, so each counts as a member's own: it may be the result even if no WAL continues it.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import cached_property
+from mmap import ACCESS_READ
+from pathlib import Path
+
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
+from requorum.backups.snapshot_file import read_local, unreadable
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage import raft_snapshot
+from requorum.etcd.storage.backend import Db, read_db, read_record
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.wal.decode import Content, Padded
+from requorum.etcd.storage.wal.log import NAME
+from requorum.remote import temp_directory
+from requorum.remote.temp_dir import is_temporary
+from requorum.salvage.advice import Advice
+from requorum.salvage.bases import Base, Bases, read_base, read_copy
+from requorum.salvage.inputs import Input
+from requorum.salvage.member import Member
+from requorum.salvage.wals import ClusterLog, Wal, Wals
+
+
+class PathProvider:
+    """The files of some inputs. Without a `version`, the newest patch of the release that wrote them is assumed."""
+
+    def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "") -> None:
+        self._inputs, self._cleanup = {Member(one.label): one for one in inputs}, ExitStack()
+        self._summaries = {member: db for member, one in self._inputs.items() if (db := _read_summary(one))}
+        self.members: Sequence[Member] = list(self._inputs)
+        self.bases: Bases = _PathBases(self._inputs, self._cleanup)
+        self.wals: Wals = _PathWals(self._inputs, self._cleanup)
+        self.advice = advice
+        release = max((db.cluster_version.rpartition(".")[0] for db in self._summaries.values()), default="")
+        self.version = version or (release and f"{release}.99")
+
+    def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
+        """Return the number of voters and their WALs. A learner's WAL, or a second copy of one, does not count."""
+        if not log.members:  # a snapshot is complete in itself, but a member had a WAL
+            return int(any(one.kind in ("member", "database") for one in self._inputs.values())), ()
+        voters = self._read_voters(log)
+        ordered = sorted(log.members, key=lambda wal: (wal.last_index, wal.remains.has_end))
+        by_id = {node: wal for wal in ordered for one in wal.remains.stretches for node in one.node_ids}
+        return len(voters) or None, [wal for node, wal in by_id.items() if node in voters]
+
+    def close(self) -> None:
+        """Close the files, and remove any copies."""
+        self._cleanup.close()
+
+    def _read_voters(self, log: ClusterLog) -> set[int]:
+        """Return the voters at the end of the log. In doubt, a member is included."""
+        if not log.current:
+            return set()
+        states = [one for wal in log.members for one in _read_conf_states(self._inputs[wal.member])]
+        index, voters = max(((one.index, set(one.voters)) for one in states), default=(0, set[int]()))
+        if index + 1 < log.current[0].first:  # the missing entries may have added members
+            summaries = [self._summaries[wal.member] for wal in log.members if wal.member in self._summaries]
+            if not summaries:
+                return set()
+            voters.update(one.id for db in summaries for one in db.members if one.id not in (db.learners or ()))
+        changes = {one for stretch in log.current for one in stretch.changes if one.index > index}
+        for change in sorted(changes, key=lambda one: one.index):
+            if change.kind == "add":
+                voters.add(change.node_id)
+            elif change.kind == "remove" and change.index <= log.current[0].commit:
+                voters.discard(change.node_id)
+        return voters
+
+
+class _PathBases(Bases):
+    def __init__(self, inputs: Mapping[Member, Input], cleanup: ExitStack) -> None:
+        super().__init__(cleanup)
+        self._inputs = inputs
+        self._paths: dict[str, Path] = {}
+
+    @cached_property
+    def own(self) -> list[Base]:
+        found = []
+        for member, one in self._inputs.items():
+            received = sorted(one.snap_dir.glob("*.snap.db")) if one.snap_dir else []
+            for path in filter(None, (one.database, *received)):
+                label = f"{_label(one, path.parent)}/{path.name}" if one.kind == "member" else one.label
+                base, self._paths[label] = Base(label, owner=member), path
+                try:
+                    found.append(base.with_summary(read_local(path, read_db())))
+                except DataError as error:
+                    found.append(replace(base, fault=f"The database {label} is damaged: {error}."))
+                except OSError as error:
+                    raise unreadable(label, error) from None
+        return found
+
+    def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
+        with suppress(DataError, OSError):
+            path, record = self._inputs[member].database, read_local(snapshot.local_path, read_record(b"\xff"))
+            return path is not None and record is not None and record == read_local(path, read_record(record[1]))
+        return False
+
+    def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
+        path = self._paths[base.source]
+        is_snapshot = base.owner is not None and self._inputs[base.owner].kind in ("snapshot", "backup")
+        if is_snapshot or path.stat().st_size % BLOCK in (0, CHECKSUM_BYTES):
+            return read_base(path, base.source)
+        return read_copy(shutil.copyfile(path, copy.enter_context(temp_directory()) / "db"), base.source)
+
+
+class _PathWals(Wals):
+    def __init__(self, inputs: Mapping[Member, Input], cleanup: ExitStack) -> None:
+        super().__init__(list(inputs))
+        self._inputs, self._cleanup = inputs, cleanup
+
+    def read(self, since: float = 0, *, with_old: bool = False) -> ClusterLog:
+        """Return the whole log, because the voters are read from it."""
+        return super().read()
+
+    @cached_property
+    def _found(self) -> list[Wal]:
+        found = []
+        for member, one in self._inputs.items():
+            if one.wal_dir is None:
+                continue
+            label, snap = _label(one, one.wal_dir), _label(one, one.snap_dir) if one.snap_dir else one.label
+            try:
+                names = {path.name: path.stat().st_mtime for path in one.wal_dir.iterdir() if NAME.fullmatch(path.name)}
+            except OSError as error:
+                raise unreadable(label, error) from None
+            if names:
+                found.append(Wal(member, str(one.wal_dir), label, snap, segments=names))
+        return found
+
+    def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
+        try:
+            return [(name, self._map(Path(wal.path, name))) for name in sorted(wal.segments)[-count:]]
+        except OSError as error:
+            raise unreadable(wal.label, error) from None
+
+    def _map(self, path: Path) -> Content:
+        if not path.stat().st_size:
+            return b""
+        with path.open("rb") as file:
+            content = self._cleanup.enter_context(Padded(file.fileno(), 0, access=ACCESS_READ))
+        content.zeros_from = len(content)
+        return content
+
+
+def _label(one: Input, directory: Path) -> str:
+    """Return how messages refer to a directory of an input, which may have been unpacked to a temporary place."""
+    return f"{one.label}/{directory.name}" if is_temporary(directory) else str(directory)
+
+
+def _read_summary(one: Input) -> Db | None:
+    with suppress(DataError, OSError):
+        return read_local(one.database, read_db()) if one.database else None
+    return None
+
+
+def _read_conf_states(one: Input) -> list[raft_snapshot.ConfState]:
+    """Return the membership in the newest intact Raft snapshot, if there is one."""
+    for path in sorted(one.snap_dir.glob("*.snap"), reverse=True) if one.snap_dir else ():
+        with suppress(DataError, IndexError, OSError):
+            content = path.read_bytes()
+            return [raft_snapshot.read(path.name, len(content), content, content)]
+    return []

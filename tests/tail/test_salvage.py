@@ -1,0 +1,178 @@
+"""`requorum salvage` and `history` on real etcd data, as a user without root."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+
+NOBODY = 65534
+# Python may be installed where that user cannot read it, so the imports come first.
+AS_NOBODY = f"""import os, sys, encodings.ascii
+import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.engine.replay.history
+import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump
+import requorum.audit.progress_display, requorum.audit.integrity.verify_text
+from requorum.cli import main
+os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
+sys.exit(main())"""
+
+
+def etcdctl(member: Member, *words: str) -> str:
+    command = [member.etcd.folder / "etcdctl", f"--endpoints=127.0.0.1:{member.client_port}", *words]
+    return subprocess.check_output(command, env={"ETCDCTL_API": "3"}, text=True, timeout=60)
+
+
+def keys_of(member: Member) -> list[dict[str, Any]]:
+    return json.loads(etcdctl(member, "--user=root:secret", "get", "", "--prefix", "-w", "json"))["kvs"]
+
+
+@dataclass
+class Home:
+    """The user's directory. `data` is intact, and `damaged` has an old database and a bad record in its WAL."""
+
+    path: Path
+    etcd: Etcd
+    keys: list[dict[str, Any]]
+
+    def start(self, line: str) -> subprocess.Popen[bytes]:
+        env = {"PATH": "/none", "TMPDIR": f"{self.path}/tmp", "ETCD_CONFIG_FILE": "/none", "ETCD_NAME": "other"}
+        command = [sys.executable, "-c", AS_NOBODY, *shlex.split(line), "--json"]
+        return subprocess.Popen(command, cwd=self.path, env=env, stdout=subprocess.PIPE)
+
+    def run(self, line: str) -> dict[str, Any]:
+        return json.loads(self.start(line).communicate(timeout=120)[0])
+
+    def files(self) -> dict[Path, int]:
+        return {one: one.stat().st_mtime_ns for one in self.path.rglob("*") if not one.is_dir()}
+
+
+@pytest.fixture(scope="module")
+def home(etcds: list[Etcd]) -> Iterator[Home]:
+    with tempfile.TemporaryDirectory() as name:
+        path, etcd = Path(name), etcds[-1]
+        with Cluster.of(etcd, path / "live", 1, "--bcrypt-cost=4") as cluster:
+            [member] = cluster.members
+            client = member.client()
+            for n in range(60):
+                if n in (10, 50):
+                    client.call("lease/grant", ID=n, TTL=600)
+                client.call(
+                    "kv/put",
+                    key=b64(b"/registry/pods/a/%d" % n),
+                    value=b64(b"value-%d." % n),
+                    lease=n * (n in (10, 50)),
+                )
+                if n == 30:
+                    etcdctl(member, "snapshot", "save", f"{path}/old.db")
+            for line in ("user add root:secret", "user grant-role root root", "auth enable"):
+                etcdctl(member, *line.split())
+            etcdctl(member, "--user=root:secret", "del", "/registry/pods/a/2", "--prefix")
+            keys = keys_of(member)
+            assert member.process
+            member.process.terminate()
+            member.process.wait()
+            shutil.move(member.data, path / "data")
+        shutil.copytree(path / "data", path / "damaged")
+        (path / "damaged/member/snap/db").write_bytes((path / "old.db").read_bytes()[:-32])
+        [wal] = path.glob("damaged/member/wal/*.wal")
+        wal.write_bytes(wal.read_bytes().replace(b"value-5.", b"VALUE-5."))
+        shutil.copy(etcd.folder / "etcd", path)
+        (path / "tmp").mkdir()
+        for one in (path, *path.rglob("*")):
+            os.chown(one, NOBODY, NOBODY)
+        yield Home(path, etcd, keys)
+
+
+def test_etcd_serves_every_key_from_a_damaged_wal(home: Home, tmp_path: Path) -> None:
+    before, output = home.files(), home.path / "all.db"
+    found = home.run("salvage damaged -o all.db --etcd ./etcd")
+    assert (found["exit"], found["losses"]) == (0, [])
+    assert found["bump"] >= 10**9
+    assert any("is damaged" in text for text in found["warnings"])
+    assert output.stat().st_mode & 0o777 == 0o600
+    assert home.files() == before | {output: output.stat().st_mtime_ns}
+    cluster = Cluster.of(home.etcd, tmp_path, 1)
+    [member] = cluster.members
+    tool = next(path for name in ("etcdutl", "etcdctl") if (path := home.etcd.folder / name).exists())
+    flags = f"--name m0 --initial-cluster m0={member.peer} --initial-advertise-peer-urls {member.peer}".split()
+    subprocess.run([tool, "snapshot", "restore", output, "--data-dir", member.data, *flags], check=True)
+    try:
+        member.start([member])
+        assert (
+            json.loads(
+                etcdctl(
+                    member,
+                    "--dial-timeout=30s",
+                    "--command-timeout=30s",
+                    "--user=root:secret",
+                    "lease",
+                    "timetolive",
+                    "32",
+                    "-w",
+                    "json",
+                )
+            )["granted-ttl"]
+            == 600
+        )
+        assert keys_of(member) == home.keys
+        with pytest.raises(ValueError, match="user name is empty"):
+            member.client().call("kv/range", key=b64(b"a"))
+    finally:
+        member.kill()
+
+
+def test_only_a_replay_needs_etcd(home: Home) -> None:
+    assert home.run("salvage data -o intact.db")["keys"] == len(home.keys)
+    assert home.run("salvage damaged -o none.db")["codes"] == ["etcd-missing"]
+
+
+def test_history_prints_the_salvage_that_undoes_a_deletion(home: Home) -> None:
+    [deletion] = home.run("history data")["deletions"]
+    line = deletion["command"].removeprefix("requorum ") + " --etcd ./etcd"
+    assert home.run(line.replace("--accept-loss", ""))["codes"] == ["replay-would-lose-data"]
+    assert home.run(line)["keys"] == 60
+
+
+@pytest.mark.parametrize("output", ["old.db", "data/member/new.db"])
+def test_the_output_harms_no_file(home: Home, output: str) -> None:
+    before = home.files()
+    assert home.run(f"salvage data -o {output}")["exit"] == 4
+    assert home.files() == before
+
+
+def test_sigterm_leaves_nothing(home: Home) -> None:
+    fake, pid = home.path / "fake-etcd", home.path / "pid"
+    fake.write_text(f'#!/bin/sh\n[ "$1" != --version ] || exec ./etcd "$1"\necho $$ > {pid}\nexec /bin/sleep 60\n')
+    fake.chmod(0o755)
+    before = home.files()
+    with home.start("salvage damaged -o none.db --etcd ./fake-etcd") as process:
+        until("the fake etcd", lambda: pid.exists() and bool(pid.read_text()), 30)
+        process.send_signal(signal.SIGTERM)
+        assert process.wait(30) == 2
+    assert not Path("/proc", pid.read_text().strip()).exists()
+    assert home.files().keys() == {*before, pid}
+
+
+def test_one_of_three_members_may_lack_writes(home: Home) -> None:
+    with Cluster.of(home.etcd, home.path / "three", 3) as cluster:
+        cluster.members[0].client().call("kv/put", key=b64(b"a"))
+        cluster.kill()
+        shutil.copytree(cluster.folder / "m0", cluster.folder / "again")
+        for one in cluster.folder.rglob("*"):
+            os.chown(one, NOBODY, NOBODY)
+        assert "Only 1 of 3 WALs" in home.run("salvage three/m0 three/again -o 3.db")["message"]
+        assert "another cluster" in home.run("salvage three old.db -o 3.db")["message"]
+        assert home.run("salvage three -o 3.db --etcd ./etcd")["keys"] == 1
