@@ -21,6 +21,7 @@ from requorum.etcd.storage.backend import Db, read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.etcd.storage.wal.log import NAME
+from requorum.parsing.utf8 import printable
 from requorum.remote import temp_directory
 from requorum.remote.temp_dir import is_temporary
 from requorum.salvage.advice import Advice
@@ -88,7 +89,8 @@ class _PathBases(Bases):
         for member, one in self._inputs.items():
             received = sorted(one.snap_dir.glob("*.snap.db")) if one.snap_dir else []
             for path in filter(None, (one.database, *received)):
-                label = f"{_label(one, path.parent)}/{path.name}" if one.kind == "member" else one.label
+                name = "db" if path == one.database and is_temporary(path) else path.name
+                label = f"{_label(one, path.parent, 'snap')}/{name}" if one.kind == "member" else one.label
                 base, self._paths[label] = Base(label, owner=member), path
                 try:
                     found.append(base.with_summary(read_local(path, read_db())))
@@ -127,7 +129,8 @@ class _PathWals(Wals):
         for member, one in self._inputs.items():
             if one.wal_dir is None:
                 continue
-            label, snap = _label(one, one.wal_dir), _label(one, one.snap_dir) if one.snap_dir else one.label
+            label = _label(one, one.wal_dir, "wal")
+            snap = _label(one, one.database.parent if one.database else one.snap_dir, "snap")
             try:
                 names = {path.name: path.stat().st_mtime for path in one.wal_dir.iterdir() if NAME.fullmatch(path.name)}
             except OSError as error:
@@ -138,22 +141,24 @@ class _PathWals(Wals):
 
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
         try:
-            return [(name, self._map(Path(wal.path, name))) for name in sorted(wal.segments)[-count:]]
+            return [(name, map_segment(Path(wal.path, name), self._cleanup)) for name in sorted(wal.segments)[-count:]]
         except OSError as error:
             raise unreadable(wal.label, error) from None
 
-    def _map(self, path: Path) -> Content:
-        if not path.stat().st_size:
-            return b""
-        with path.open("rb") as file:
-            content = self._cleanup.enter_context(Padded(file.fileno(), 0, access=ACCESS_READ))
-        content.zeros_from = len(content)
-        return content
+
+def map_segment(path: Path, cleanup: ExitStack) -> Content:
+    """Return the content of a WAL segment, which is valid until `cleanup` is closed. Raises OSError."""
+    if not path.stat().st_size:
+        return b""
+    with path.open("rb") as file:
+        content = cleanup.enter_context(Padded(file.fileno(), 0, access=ACCESS_READ))
+    content.zeros_from = len(content)
+    return content
 
 
-def _label(one: Input, directory: Path) -> str:
+def _label(one: Input, directory: Path | None, name: str) -> str:
     """Return how messages refer to a directory of an input, which may have been unpacked to a temporary place."""
-    return f"{one.label}/{directory.name}" if is_temporary(directory) else str(directory)
+    return f"{one.label}/{name}" if directory is None or is_temporary(directory / name) else printable(str(directory))
 
 
 def _read_summary(one: Input) -> Db | None:

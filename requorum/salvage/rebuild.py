@@ -10,7 +10,7 @@ from pathlib import Path
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.wal.sandbox_log import is_replayed
+from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
 from requorum.salvage.advice import Advice
@@ -44,7 +44,7 @@ def rebuild(
         chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen)))
         if chosen.may_lose and not accept_loss:
             raise _would_lose(chosen, advice.command(target, accept_loss=True))
-        if chosen.base and not any(map(is_replayed, chosen.entries)):
+        if chosen.base and not any(map(may_change_data, chosen.entries)):
             return replace(chosen, wal_label=""), chosen.base
         wrote = chosen.base.etcd_version if chosen.base else ""
         if etcd is None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from mmap import ACCESS_READ
 from pathlib import Path
 from typing import Literal
 
@@ -17,13 +16,14 @@ from requorum.etcd.storage.backend import DbMember, read_db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.startup import Startup
-from requorum.etcd.storage.wal.decode import Content, Padded
+from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME, Log, LogReader
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import capabilities
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.database import Database, inspect_database
+from requorum.salvage.paths import map_segment
 
 Start = Literal["yes", "no", "unsafe", "after-restore"]
 """Whether etcd would start. With `unsafe`, it may start without an error and lose writes."""
@@ -99,22 +99,15 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
             found.add_damage(database.damage, "yes" if is_member and not database.size else "no")
         if is_member:
             paths = {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
-            _read_wal(found, [(name, _map(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)])
+            _read_wal(
+                found, [(name, map_segment(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)]
+            )
             if found.log:
                 _check_end(found, found.log)
                 _check_startup(found, found.log, paths)
     except OSError as error:
         raise unreadable(str(error.filename or source.label), error) from None
     return found
-
-
-def _map(path: Path, files: ExitStack) -> Content:
-    if not path.stat().st_size:
-        return b""
-    with path.open("rb") as file:
-        content = files.enter_context(Padded(file.fileno(), 0, access=ACCESS_READ))
-    content.zeros_from = len(content)
-    return content
 
 
 def _read_wal(found: Inspection, segments: list[tuple[str, Content]]) -> None:

@@ -27,6 +27,7 @@ PEERS = {"absent": "http://127.0.0.1:2381", NAME: "http://127.0.0.1:2380"}
 """The absent voter is added first, so that the sandbox is never the only one."""
 
 _TERM = 1
+_ALARM, _AUTHENTICATE = 10, 1012
 _ABOUT_THE_CLUSTER = frozenset((2, 1300, 1301, 1302, 9900))
 """The fields of v2 requests, and of those about versions and members' attributes. None of them changes a v3 key."""
 
@@ -48,8 +49,17 @@ class SandboxLog:
     """The members that they added, changed or removed."""
 
 
-def is_replayed(entry: Entry) -> bool:
+def may_change_data(entry: Entry) -> bool:
     """Return whether an entry may change keys, leases, users or alarms. Raises DataError if it is malformed."""
+    if not _is_replayed(entry):
+        return False
+    request = parse(entry.data)
+    if _ALARM in request.repeated:
+        return parse(request.bytes(_ALARM)).number(1) != 0  # a health check only lists the alarms
+    return _AUTHENTICATE not in request.repeated
+
+
+def _is_replayed(entry: Entry) -> bool:
     return not entry.type and bool(entry.data) and _ABOUT_THE_CLUSTER.isdisjoint(parse(entry.data).repeated)
 
 
@@ -77,7 +87,7 @@ def write_sandbox_log(
         count, last_index = count + 1, entry.index
         if entry.type:
             members.update(one.node_id for one in read_changes(entry.index, entry.term, entry.type, entry.data))
-        elif is_replayed(entry):
+        elif _is_replayed(entry):
             writer.add_entry(0, entry.data)
     writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("remove"), ids[NAME]))
     file.write(state_record(_TERM, 0, writer.index, writer.crc))
