@@ -11,10 +11,10 @@ from requorum.audit.journal.records import HostSurveyed, VerdictGiven
 from requorum.decisions import Decisions
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
-from requorum.diagnosis.preflight.hosts import check_reports_location
 from requorum.diagnosis.remembered import recall_decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.wording import as_sentence, lines
+from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.patroni import add_patroni
 from requorum.engine.run import Run

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
@@ -131,18 +130,6 @@ def _check_backup_location(facts: HostFacts, backup: PurePosixPath) -> list[Prob
         return []
     summary = f"The backup directory {backup} is inside {parent}, which it is meant to back up."
     return [Problem("backup-inside-data", facts.name, summary, "Set another `backup.directory` in the inventory.")]
-
-
-def check_reports_location(facts: HostFacts, folder: Path) -> list[Problem]:
-    """Return a problem if a run on this very host keeps its journal and fetched backups among etcd's data."""
-    for parent in filter(None, (facts.conf.data_dir, facts.conf.wal_dir)):
-        if folder.resolve().is_relative_to(os.path.realpath(parent)):
-            summary = f"The run's directory {folder} is inside {parent}, which a recovery copies and moves aside."
-            remedy = (
-                f"Move the reports out of {parent}. Then run Requorum in another directory, or use `--reports DIR`."
-            )
-            return [Problem("backup-inside-data", facts.name, summary, remedy)]
-    return []
 
 
 def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:

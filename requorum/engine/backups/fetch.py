@@ -31,6 +31,7 @@ from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
+from requorum.facts.host import HostFacts
 from requorum.operations.backup import BackupPaths, Copy, data_copies
 from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem
@@ -218,6 +219,30 @@ def check_fetched(run: Run) -> list[Problem]:
     ]
 
 
+def check_reports_location(facts: HostFacts, folder: Path) -> list[Problem]:
+    """Return a problem if a run on this very host keeps its journal and fetched backups among etcd's data."""
+    for parent in filter(None, (facts.conf.data_dir, facts.conf.wal_dir)):
+        if folder.resolve().is_relative_to(os.path.realpath(parent)):
+            summary = f"The run's directory {folder} is inside {parent}, which a recovery copies and moves aside."
+            remedy = (
+                f"Move the reports out of {parent}. Then run Requorum in another directory, or use `--reports DIR`."
+            )
+            return [Problem("backup-inside-data", facts.name, summary, remedy)]
+    return []
+
+
+def _local_backup_bytes(run: Run) -> int:
+    """Return the room that a local host's own backup needs on the file system of the run's directory."""
+    local = [host.name for host in run.inventory.etcd.hosts if host.is_local and host.name in run.reached]
+    if not local:
+        return 0
+    directory = run.inventory.backup.directory
+    existing = next(filter(os.path.exists, (directory, *directory.parents)))
+    if os.stat(existing).st_dev != run.folder.stat().st_dev:
+        return 0
+    return sum(2 * run.reached[name].machine.data_used for name in local)
+
+
 def check_fetch_space(run: Run) -> list[Problem]:
     """Return a problem if the control node has no room for the backups that this run will fetch."""
     diagnosis, reached = run.current_diagnosis, run.reached
@@ -231,9 +256,12 @@ def check_fetch_space(run: Run) -> list[Problem]:
         data = reached[host].data
         newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out
         needed += sum(one.size for one in copies) + newest_segment
-    if (free := shutil.disk_usage(run.folder).free) >= needed:
+    own = _local_backup_bytes(run)
+    if (free := shutil.disk_usage(run.folder).free) >= needed + own:
         return []
     summary = f"{run.folder.parent} on the control node has {size(free)} free. The fetched backups need {size(needed)}."
+    if own:
+        summary += f" This host's own backup needs another {size(own)} on the same file system."
     remedy = (
         "Free space there, or choose another directory with `--reports DIR`.\n"
         "To keep the backups only on the hosts, set `backup.fetch: false`."

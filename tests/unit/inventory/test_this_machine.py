@@ -10,8 +10,8 @@ import pytest
 
 from requorum.cli import main
 from requorum.diagnosis.health import reachability
-from requorum.diagnosis.preflight.hosts import check_reports_location
 from requorum.diagnosis.verdict.unreachable import unreachable_host_problem
+from requorum.engine.backups.fetch import check_reports_location
 from requorum.facts.host import UnreachableHost
 from requorum.inventory import InventoryError, find_misplaced, load, this_machine
 from requorum.inventory.this_machine import own_addresses

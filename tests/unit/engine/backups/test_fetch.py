@@ -67,7 +67,10 @@ class World:
         return SimpleNamespace(
             name=run, recovery="r1", step="step", folder=folder, backup_folder=folder / "backup",
             journal=Journal(folder / "journal.jsonl"), remotes={HOST: self.host}, reached={HOST: healthy(0)},
-            inventory=SimpleNamespace(backup=SimpleNamespace(fetch=fetch, directory=PurePosixPath(self.root / "host"))),
+            inventory=SimpleNamespace(
+                backup=SimpleNamespace(fetch=fetch, directory=PurePosixPath(self.root / "host")),
+                etcd=SimpleNamespace(hosts=[SimpleNamespace(name=HOST, is_local=False)]),
+            ),
             current_diagnosis=SimpleNamespace(verdict=verdict, survivor=HOST, to_start=()), hosts=lambda role: (HOST,),
         )  # fmt: skip
 
@@ -227,6 +230,15 @@ def test_the_control_node_needs_room_for_the_data_and_a_snapshot(
     run.reached[HOST] = replace(facts, api=replace(facts.api, status=replace(facts.api.status, db_bytes=2 << 30)))
     monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(free=gigabytes << 30))
     assert [problem.code for problem in check_fetch_space(run)] == codes
+
+
+def test_a_local_host_needs_room_for_both_backups(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    run, facts = world.run(), healthy(0)
+    run.reached[HOST] = replace(facts, machine=replace(facts.machine, data_used=2 << 30))
+    monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(free=4 << 30))
+    assert check_fetch_space(run) == []
+    run.inventory.etcd.hosts[0].is_local = True
+    assert [problem.code for problem in check_fetch_space(run)] == ["backup-no-space"]
 
 
 @pytest.mark.parametrize(("gigabytes", "warnings"), [(3, 0), (1, 1)])
