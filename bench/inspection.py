@@ -53,7 +53,7 @@ def measure(programs: Path, path: Path, keys: int, rounds: int) -> bool:
     """Run both commands in turns, print a row, and return whether it meets the targets."""
     status = [str(programs / "etcdutl"), "snapshot", "status", str(path / "member/snap/db" if path.is_dir() else path)]
     inspect = [sys.executable, "-m", "requorum", "inspect", "--json", str(path)]
-    timed(status)  # fills the page cache
+    timed(inspect)  # fills the page cache
     ours, theirs = zip(*((timed(inspect), timed(status)) for _ in range(rounds)), strict=True)
     if (found := json.loads(ours[0].output)["inputs"][0]["keys"]) != keys:
         raise LabError(f"inspect counts {found} keys in {path}, not {keys}")

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import Any, NamedTuple
 
-from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
+from requorum import progress
+from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key, verified_key
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
@@ -22,6 +23,8 @@ from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
 
 _KEYS = b"key"
+_MAX_SEEN_BYTES, _BYTES_PER_KEY = 140 << 20, 110
+"""The memory for a dictionary of keys, and what each takes besides its text."""
 _INDEX_BITS = 16
 """A record's place is one number: its page, and its index in that page."""
 
@@ -133,6 +136,28 @@ class SnapshotStore:
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""
         return ((one.key, one.size) for one in self._index.locations.between(b"\0"))
+
+    def verified_sizes(self, task: progress.Task) -> Iterable[tuple[bytes, int]]:
+        """Return what `sizes` does in any order, after verifying the order and encoding of all records.
+
+        The slower index is built only if the keys do not fit in memory.
+        """
+        sizes: dict[bytes, int] = {}
+        room, earlier, done = _MAX_SEEN_BYTES, b"", 0
+        for number, leaf in enumerate(leaves(self._image, self._meta, self._buckets[_KEYS])):
+            for _, revision, record in leaf.items():
+                if revision <= earlier:
+                    raise DataError(f"the revisions in page {leaf.id} are out of order")
+                earlier, key = revision, verified_key(record)
+                if len(revision) != 17 and revision_of(revision)[1]:
+                    sizes.pop(key, 0)
+                elif key and room > 0:
+                    room -= 0 if key in sizes else len(key) + _BYTES_PER_KEY
+                    sizes[key] = len(record)
+            done += len(leaf.data)
+            if not number % 64:
+                task.update(done)
+        return sizes.items() if room > 0 else self.sizes()
 
     def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:
         """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty bound is no bound."""

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.imports import quick_imports
 from requorum.parsing.identity import parse_identity_paths
 
 DAMAGED = 1
@@ -43,9 +44,10 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print what was found, and return the exit code."""
-    from requorum.audit.progress_display import ProgressDisplay
-    from requorum.backups.snapshot_file import SnapshotError
-    from requorum.salvage.inspection.output import Row, lay_out
+    with quick_imports():
+        from requorum.audit.progress_display import ProgressDisplay
+        from requorum.backups.snapshot_file import SnapshotError
+        from requorum.salvage.inspection.output import Row, lay_out
 
     try:
         identities = parse_identity_paths(args.identity)

@@ -45,6 +45,11 @@ def zero_page(member: Path) -> None:
             overwrite(member / "snap/db", at, bytes(4096))
 
 
+def break_record(member: Path) -> None:
+    path = member / "snap/db"
+    path.write_bytes(path.read_bytes().replace(b"/app/data/10\x10", b"/app/data/10\x17"))
+
+
 def shell(script: str) -> Callable[[Path], object]:
     return lambda member: subprocess.run(["bash", "-ec", script], cwd=member, check=True)
 
@@ -63,6 +68,8 @@ DAMAGE = {  # how to cause it, the exit code, and whether etcd starts
     "only the WAL": (shell("rm snap/*"), 1, "yes"),
     "truncated database": (shell("truncate -s 32768 snap/db"), 1, "no"),
     "zeroed page": (zero_page, 1, "no"),
+    "malformed record": (break_record, 1, "no"),
+    "one meta page": (lambda member: overwrite(member / "snap/db", 4096 + 64, b"XXXX"), 1, "yes"),
     "no meta pages": (lambda member: overwrite(member / "snap/db", 0, bytes(8192)), 1, "no"),
 }
 
@@ -127,6 +134,15 @@ def test_the_contents_are_described(member: Member, inspect: Inspect, name: str)
 def test_damage_is_found(member: Member, inspect: Inspect, damage: str) -> None:
     document, _ = inspect(copy_of(member, "copy", damage).data)
     assert (document["exit"], document["inputs"][0]["starts"]) == DAMAGE[damage][1:]
+
+
+@pytest.mark.parametrize("room", [1, 2000])
+def test_keys_beyond_the_memory_limit_are_counted(
+    member: Member, inspect: Inspect, monkeypatch: pytest.MonkeyPatch, room: int
+) -> None:
+    expected = inspect(member.data)
+    monkeypatch.setattr("requorum.backups.key_store._MAX_SEEN_BYTES", room)
+    assert inspect(member.data) == expected
 
 
 def test_a_changed_value_fails_the_checksum(member: Member, inspect: Inspect, tmp_path: Path) -> None:

@@ -58,6 +58,11 @@ def newest_meta(head: bytes) -> Meta:
     return max(found, key=lambda meta: meta.txid)
 
 
+def has_both_metas(head: bytes) -> bool:
+    """Return whether neither meta page is damaged."""
+    return bool(_meta(head, 0) and _meta(head, newest_meta(head).page_size))
+
+
 def _meta(head: bytes, at: int) -> Meta | None:
     if len(head) < at + HEADER.size + _META.size or not HEADER.unpack_from(head, at)[1] & META:
         return None
@@ -75,7 +80,7 @@ def _fnv64a(data: bytes) -> int:
     return value
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one is several times slower to create
 class Page:
     """A page with its overflow pages. `data` may be only the part that has been read."""
 

@@ -137,22 +137,29 @@ def leaves(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) ->
     pending = [] if one.inline else [one.root]  # a stack
     if one.inline:
         yield one.inline
+    span = 1
     while pending:
         number = pending.pop()
         check_page(meta, number, seen)
-        found = page_at(image, meta, number)
+        found = page_at(image, meta, number, span)
+        span = min(found.overflow + 1, 4)  # neighbours tend to have the same size
         if found.is_leaf:
             yield found
         else:
             pending += found.children() if backwards else reversed(found.children())
 
 
-def page_at(image: Image, meta: Meta, number: int) -> Page:
-    """Return a page of a complete file, with its overflow pages. Raises DataError for a damaged one."""
+def page_at(image: Image, meta: Meta, number: int, span: int = 1) -> Page:
+    """Return a page of a complete file, with its overflow pages. Raises DataError for a damaged one.
+
+    A page of up to `span` pages in all takes only one read.
+    """
     size = meta.page_size
-    found = page(image[number * size : (number + 1) * size], number)
+    found = page(image[number * size : (number + span) * size], number)
     check_overflow(meta, found)
-    return page(image[number * size : (number + 1 + found.overflow) * size], number) if found.overflow else found
+    length = (found.overflow + 1) * size
+    found.data = found.data[:length] if found.overflow < span else image[number * size : number * size + length]
+    return found
 
 
 def check_page(meta: Meta, number: int, seen: Visited) -> None:

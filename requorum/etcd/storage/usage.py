@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import NamedTuple
 
 _PAGE, _PAGE_HEADER = 4096, 16
@@ -14,7 +14,7 @@ _FILL = 0.9
 _ITEM_OVERHEAD = 16 + 17
 """A record's entry in the table of its page, and the revision under which it is stored."""
 _EMPTY_DATABASE = 6 * _PAGE
-_PREFIX = re.compile(rb"/?(?:[^/]+/){1,2}|/?[A-Za-z]+|.?", re.DOTALL)
+_PREFIX = re.compile(rb"/?(?:[^/]+/){1,2}|/?[A-Za-z]+")
 """Up to two directories of a key. A key without a directory is grouped by its first word."""
 _PREFIX_BYTES, _MAX_PREFIXES, _SHOWN_PREFIXES = 64, 100_000, 5
 
@@ -38,17 +38,20 @@ class Usage:
 
 def estimate_usage(records: Iterable[tuple[bytes, int]]) -> Usage:
     """Return the usage, given each key with the size of its newest record."""
-    sizes, counts = Counter[bytes](), Counter[bytes]()
+    totals: dict[bytes, list[int]] = {}  # the number of keys, and their size
     for key, size in records:
-        prefix = _PREFIX.findall(key[:_PREFIX_BYTES])[0]
-        if prefix not in sizes and len(sizes) >= _MAX_PREFIXES:
-            prefix = key[:2]  # This bounds the memory.
-        sizes[prefix] += _stored_bytes(size)
-        counts[prefix] += 1
-    largest = (Prefix(prefix, counts[prefix], size) for prefix, size in sizes.most_common(_SHOWN_PREFIXES))
-    return Usage(_EMPTY_DATABASE + sizes.total(), tuple(largest), counts.total())
+        found = _PREFIX.match(key, 0, _PREFIX_BYTES)
+        prefix = found[0] if found else key[:1]
+        if (total := totals.get(prefix)) is None:  # Short prefixes bound the memory.
+            total = totals.setdefault(prefix if len(totals) < _MAX_PREFIXES else key[:2], [0, 0])
+        total[0] += 1
+        total[1] += _stored_bytes(size)
+    prefixes = sorted((Prefix(text, *total) for text, total in totals.items()), key=lambda one: (-one.size, one.text))
+    size, keys = sum(one.size for one in prefixes), sum(one.keys for one in prefixes)
+    return Usage(_EMPTY_DATABASE + size, tuple(prefixes[:_SHOWN_PREFIXES]), keys)
 
 
+@lru_cache(maxsize=1 << 14)
 def _stored_bytes(record: int) -> int:
     """Return a record's share of a leaf of such records. A leaf has at least two records, and takes whole pages."""
     item = record + _ITEM_OVERHEAD

@@ -44,11 +44,13 @@ def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:
     needed = meta.pages * meta.page_size
     with ThreadPoolExecutor(max_workers=1) as pool:
         hashed = pool.submit(hash_image, image, size - trailer, size) if found.has_checksum else None
+        if not hashed:
+            pool.submit(_read_ahead, file, min(size, needed))
         try:
             with progress.task("Read the database", total=needed) as task:
-                store = SnapshotStore(FileImage(file, task))
+                store = SnapshotStore(image)
                 found.summary, found.etcd_version = store.db, store.etcd_version
-                found.usage = estimate_usage(store.sizes())
+                found.usage = estimate_usage(store.verified_sizes(task))
                 store.check_other_buckets()
         except DataError as error:
             found.damage = f"The database cannot be read: {error}."
@@ -59,3 +61,11 @@ def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:
     elif trailer and not hashed:
         found.damage = "The end of the file is missing, or something was appended to it."
     return found
+
+
+def _read_ahead(file: BinaryIO, size: int) -> None:
+    """Have the kernel cache a file in order, if it fits. The pages of a tree are scattered, which is slow on a disk."""
+    if hasattr(os, "posix_fadvise") and size < os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2:
+        step = 128 << 10  # Linux may ignore the rest of a larger request
+        for at in range(0, size, step):
+            os.posix_fadvise(file.fileno(), at, step, os.POSIX_FADV_WILLNEED)

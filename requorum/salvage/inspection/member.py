@@ -13,6 +13,7 @@ from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.backend import DbMember, read_db
+from requorum.etcd.storage.bolt_pages import HEAD, has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.startup import Startup
@@ -97,6 +98,8 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
         found = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
             found.add_damage(database.damage, "yes" if is_member and not database.size else "no")
+        elif database.image and not has_both_metas(database.image[:HEAD]):
+            found.add_damage("One meta page is unreadable, so the database may lack its last transaction.", "yes")
         if is_member:
             paths = {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
             _read_wal(
