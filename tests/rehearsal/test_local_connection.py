@@ -122,7 +122,7 @@ def test_local_survivor_with_a_sudo_password_and_other_hosts_over_ssh(lab3: Lab)
     console.variables["REQUORUM_BECOME_PASSWORD"] = "rehearsal"
     console.run(init, "this machine")
 
-    console.run("recover -i three.yaml --confirm three", kill_after="Fence")
+    console.run("recover -i three.yaml --confirm three", kill_after="CopyTree")
     console.run("abort -i three.yaml --confirm three")
     console.run("recover -i three.yaml --confirm three -n 2", "3 of 3 members")
     assert_cluster_complete(lab3, writes)
