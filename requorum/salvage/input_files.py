@@ -11,8 +11,9 @@ import os
 import re
 import stat
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
+from mmap import ACCESS_READ
 from pathlib import Path
 
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, format_of
@@ -24,6 +25,7 @@ from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, Bucket, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.etcd.storage.wal.log import NAME as WAL_NAME
 from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.utf8 import printable
@@ -300,3 +302,13 @@ def _require_listed(file: File, expected: str) -> None:
         raise refusal(
             "snapshot-damaged", summary, "Use another backup. To read this snapshot anyway, name the file itself."
         )
+
+
+def map_segment(path: Path, cleanup: ExitStack) -> Content:
+    """Return the content of a WAL segment, which is valid until `cleanup` is closed. Raises OSError."""
+    if not path.stat().st_size:
+        return b""
+    with path.open("rb") as file:
+        content = cleanup.enter_context(Padded(file.fileno(), 0, access=ACCESS_READ))
+    content.zeros_from = len(content)
+    return content

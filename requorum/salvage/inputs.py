@@ -17,7 +17,6 @@ from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.backups.plain_copy import reading
 from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.utf8 import printable
-from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
 
 Kind = Literal["member", "database", "snapshot", "backup"]
@@ -54,14 +53,26 @@ def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Itera
     `identities` are the files with private keys. Raises SnapshotError, also for a path without any data.
     """
     with closing(ExitStack()) as cleanup:  # `temp_directory` must not take the caller's OSError for a full disk
-        directory, numbers = cache(lambda: cleanup.enter_context(temp_directory())), count()
+        directory, numbers = cache(lambda: _make_directory(cleanup)), count()
         try:
             inputs = _collect(paths, Search(identities, lambda: directory() / str(next(numbers))))
-        except (OSError, LocalDiskFullError) as error:
-            reason = error.found if isinstance(error, LocalDiskFullError) else error.strerror
-            remedy = "Free space in the temporary directory, or set TMPDIR to a directory on a larger disk."
-            raise refusal("snapshot-unreadable", f"A temporary copy cannot be written: {reason}.", remedy) from None
+        except OSError as error:
+            raise _no_space(error.strerror) from None
         yield inputs
+
+
+def _make_directory(cleanup: ExitStack) -> Path:
+    from requorum.remote import LocalDiskFullError, temp_directory  # slow to import, and plain files do not need it
+
+    try:
+        return cleanup.enter_context(temp_directory())
+    except LocalDiskFullError as error:
+        raise _no_space(error.found) from None
+
+
+def _no_space(reason: str | None) -> Exception:
+    remedy = "Free space in the temporary directory, or set TMPDIR to a directory on a larger disk."
+    return refusal("snapshot-unreadable", f"A temporary copy cannot be written: {reason}.", remedy)
 
 
 @dataclass(eq=False)

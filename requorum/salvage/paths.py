@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cached_property
-from mmap import ACCESS_READ
 from pathlib import Path
 
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
@@ -19,13 +18,14 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db, read_record
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.wal.decode import Content, Padded
+from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
 from requorum.parsing.utf8 import printable
 from requorum.remote import temp_directory
 from requorum.remote.temp_dir import is_temporary
 from requorum.salvage.advice import Advice
 from requorum.salvage.bases import Base, Bases, read_base, read_copy
+from requorum.salvage.input_files import map_segment
 from requorum.salvage.inputs import Input
 from requorum.salvage.member import Member
 from requorum.salvage.wals import ClusterLog, Wal, Wals
@@ -144,16 +144,6 @@ class _PathWals(Wals):
             return [(name, map_segment(Path(wal.path, name), self._cleanup)) for name in sorted(wal.segments)[-count:]]
         except OSError as error:
             raise unreadable(wal.label, error) from None
-
-
-def map_segment(path: Path, cleanup: ExitStack) -> Content:
-    """Return the content of a WAL segment, which is valid until `cleanup` is closed. Raises OSError."""
-    if not path.stat().st_size:
-        return b""
-    with path.open("rb") as file:
-        content = cleanup.enter_context(Padded(file.fileno(), 0, access=ACCESS_READ))
-    content.zeros_from = len(content)
-    return content
 
 
 def _label(one: Input, directory: Path | None, name: str) -> str:

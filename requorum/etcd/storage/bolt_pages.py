@@ -6,6 +6,7 @@ Numbers are stored in the byte order of the machine that wrote them. Only little
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -132,14 +133,14 @@ class Page:
 
     def last_key(self) -> tuple[int, int]:
         """Return the offset and length of the last key in a leaf page."""
-        _, position, key_size, _ = self._items(_LEAF_ITEM)[-1]
+        _, position, key_size, _ = list(self._items(_LEAF_ITEM))[-1]
         return self.table - _LEAF_ITEM.size + position, key_size
 
-    def _items(self, layout: struct.Struct) -> list[tuple[int, ...]]:
+    def _items(self, layout: struct.Struct) -> Iterator[tuple[int, ...]]:
         end = HEADER.size + self.count * layout.size
         if end > len(self.data):
             raise DataError(f"expected {self.count} items in page {self.id}, found only {len(self.data)} bytes")
-        return list(layout.iter_unpack(self.data[HEADER.size : end]))
+        return layout.iter_unpack(self.data[HEADER.size : end])
 
 
 def page(data: bytes, number: int) -> Page:

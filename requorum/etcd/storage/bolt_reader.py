@@ -137,29 +137,28 @@ def leaves(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) ->
     pending = [] if one.inline else [one.root]  # a stack
     if one.inline:
         yield one.inline
-    span = 1
+    size, span = meta.page_size, 1
     while pending:
         number = pending.pop()
         check_page(meta, number, seen)
-        found = page_at(image, meta, number, span)
-        span = min(found.overflow + 1, 4)  # neighbours tend to have the same size
+        found = page(image[number * size : (number + span) * size], number)  # neighbours tend to have the same size
+        if found.overflow + 1 != span or number + span > meta.pages:
+            check_overflow(meta, found)
+            length = (found.overflow + 1) * size
+            found.data = found.data[:length] if found.overflow < span else image[number * size : number * size + length]
+            span = min(found.overflow + 1, 4)
         if found.is_leaf:
             yield found
         else:
             pending += found.children() if backwards else reversed(found.children())
 
 
-def page_at(image: Image, meta: Meta, number: int, span: int = 1) -> Page:
-    """Return a page of a complete file, with its overflow pages. Raises DataError for a damaged one.
-
-    A page of up to `span` pages in all takes only one read.
-    """
+def page_at(image: Image, meta: Meta, number: int) -> Page:
+    """Return a page of a complete file, with its overflow pages. Raises DataError for a damaged one."""
     size = meta.page_size
-    found = page(image[number * size : (number + span) * size], number)
+    found = page(image[number * size : (number + 1) * size], number)
     check_overflow(meta, found)
-    length = (found.overflow + 1) * size
-    found.data = found.data[:length] if found.overflow < span else image[number * size : number * size + length]
-    return found
+    return page(image[number * size : (number + 1 + found.overflow) * size], number) if found.overflow else found
 
 
 def check_page(meta: Meta, number: int, seen: Visited) -> None:
@@ -167,9 +166,9 @@ def check_page(meta: Meta, number: int, seen: Visited) -> None:
     if not 1 < number < meta.pages:
         raise DataError(f"expected a page from 2 to {meta.pages - 1} in the database, found page {number}")
     group, bit = number >> 10, 1 << (number & 1023)
-    if seen.get(group, 0) & bit:
+    if (mask := seen.get(group, 0)) & bit:
         raise DataError(f"expected one reference to page {number} of the database, found a second one")
-    seen[group] = seen.get(group, 0) | bit
+    seen[group] = mask | bit
 
 
 def check_overflow(meta: Meta, one: Page) -> None:

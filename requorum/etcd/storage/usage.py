@@ -14,7 +14,7 @@ _FILL = 0.9
 _ITEM_OVERHEAD = 16 + 17
 """A record's entry in the table of its page, and the revision under which it is stored."""
 _EMPTY_DATABASE = 6 * _PAGE
-_PREFIX = re.compile(rb"/?(?:[^/]+/){1,2}|/?[A-Za-z]+")
+_PREFIX = re.compile(rb"/?[^/]+/([^/]+/)?|/?[A-Za-z]+")
 """Up to two directories of a key. A key without a directory is grouped by its first word."""
 _PREFIX_BYTES, _MAX_PREFIXES, _SHOWN_PREFIXES = 64, 100_000, 5
 
@@ -39,11 +39,15 @@ class Usage:
 def estimate_usage(records: Iterable[tuple[bytes, int]]) -> Usage:
     """Return the usage, given each key with the size of its newest record."""
     totals: dict[bytes, list[int]] = {}  # the number of keys, and their size
+    deepest, total = b"", [0, 0]  # Neighbours often share both directories, and then need no search.
     for key, size in records:
-        found = _PREFIX.match(key, 0, _PREFIX_BYTES)
-        prefix = found[0] if found else key[:1]
-        if (total := totals.get(prefix)) is None:  # Short prefixes bound the memory.
-            total = totals.setdefault(prefix if len(totals) < _MAX_PREFIXES else key[:2], [0, 0])
+        if not (deepest and key.startswith(deepest)):
+            found = _PREFIX.match(key, 0, _PREFIX_BYTES)
+            prefix = found[0] if found else key[:1]
+            deepest = prefix if found and found[1] else b""
+            if len(totals) >= _MAX_PREFIXES and prefix not in totals:
+                prefix = key[:2]  # This bounds the memory.
+            total = totals.setdefault(prefix, [0, 0])
         total[0] += 1
         total[1] += _stored_bytes(size)
     prefixes = sorted((Prefix(text, *total) for text, total in totals.items()), key=lambda one: (-one.size, one.text))

@@ -22,9 +22,9 @@ from requorum.etcd.storage.wal.log import NAME, Log, LogReader
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import capabilities
+from requorum.salvage.input_files import map_segment
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.database import Database, inspect_database
-from requorum.salvage.paths import map_segment
 
 Start = Literal["yes", "no", "unsafe", "after-restore"]
 """Whether etcd would start. With `unsafe`, it may start without an error and lose writes."""
