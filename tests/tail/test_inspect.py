@@ -152,6 +152,12 @@ def test_a_changed_value_fails_the_checksum(member: Member, inspect: Inspect, tm
     assert "does not match the checksum" in text
 
 
+def test_the_advised_output_is_a_new_file(member: Member, inspect: Inspect, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(member.folder)
+    Path("salvaged.db").touch()
+    assert inspect(Path("m0"))[0]["next"] == ["requorum salvage m0 -o salvaged-2.db"]
+
+
 def test_a_path_without_data_is_not_damage(inspect: Inspect, tmp_path: Path) -> None:
     assert inspect(tmp_path)[0]["exit"] == 4
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import count
 from typing import Any
 
 from requorum import invocation
@@ -71,7 +73,9 @@ def advise(inputs: Sequence[Inspection], comparison: Comparison, identities: Seq
         others = {one.source.given for one in inputs if not any(one is own for own in group)}
         paths = dict.fromkeys(one.source.label if one.source.given in others else one.source.given for one in group)
         keys = [word for path in identities for word in ("--identity", invocation.key_file(path))]
-        return invocation.subcommand(shlex.join(["salvage", *map(_argument, paths), *more, *keys, "-o", "salvaged.db"]))
+        return invocation.subcommand(
+            shlex.join(["salvage", *map(_argument, paths), *more, *keys, "-o", _unused_name()])
+        )
 
     if comparison.is_shared is False:
         is_packed = any(one.source.given.is_file() and str(one.source.given) != one.source.label for one in inputs)
@@ -189,6 +193,11 @@ def _alarms(one: Inspection) -> list[str]:
 
 def _labels(inputs: Sequence[Inspection]) -> str:
     return ", ".join(one.source.label for one in inputs)
+
+
+def _unused_name() -> str:
+    names = (f"salvaged-{number}.db" if number > 1 else "salvaged.db" for number in count(1))
+    return next(name for name in names if not os.path.lexists(name))
 
 
 def _argument(path: object) -> str:
