@@ -69,6 +69,13 @@ class Reader:
         inline_start = root.id * self.meta.page_size + entry[0] + BUCKET_HEADER
         return (leaf.id * self.meta.page_size or inline_start) + item[0], item[1]
 
+    def locate_root(self, name: bytes) -> Generator[list[Range], list[bytes], int | None]:
+        """Read the offset in the file of a bucket's root page, which may be inline; None if the bucket is missing."""
+        root, size = (yield from self._leaf_of(name, Bucket(self.meta.root, None))), self.meta.page_size
+        if root is None or (entry := root.locate(name)) is None:
+            return None
+        return bucket(name, entry[1]).root * size or root.id * size + entry[0] + BUCKET_HEADER
+
     def _leaf_of(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Page | None]:
         """Read the leaf in which a key belongs; None if the key sorts before all leaves."""
         seen: Visited = {}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from requorum.etcd.storage.bolt_pages import BUCKET_HEADER, HEAD, HEADER, LEAF, Bucket, bucket
+from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF
 from requorum.etcd.storage.bolt_reader import Range, Reader
 
 
@@ -17,10 +17,7 @@ def plan_detachment() -> Generator[list[Range], list[bytes], list[tuple[int, byt
     reader, edits = Reader(head), []
     if index := (yield from reader.locate(b"meta", b"consistent_index")):
         edits.append((index[0], bytes(len(index[1]))))
-    root = yield from reader._leaf_of(b"members", Bucket(reader.meta.root, None))
-    if root is not None and (entry := root.locate(b"members")):
-        size = reader.meta.page_size
-        at = bucket(b"members", entry[1]).root * size or root.id * size + entry[0] + BUCKET_HEADER
+    if at := (yield from reader.locate_root(b"members")):
         [header] = yield [(at, HEADER.size)]
         number, _, _, overflow = HEADER.unpack(header)
         edits.append((at, HEADER.pack(number, LEAF, 0, overflow)))
