@@ -41,6 +41,10 @@ class Base:
         ids = frozenset((*(member.id for member in db.members), *db.removed))
         return replace(self, index=db.consistent_index or 0, revision=db.revision, member_ids=ids)
 
+    def precedes_restore_of(self, other: Base) -> bool:
+        """Return whether this is a named copy with a higher index but a lower revision. A restore resets the index."""
+        return bool(self.owner and self.owner.is_copy) and self.index > other.index and self.revision < other.revision
+
     @property
     def is_in_use(self) -> bool:
         """Whether etcd is writing to it, so that a copy could be inconsistent."""
@@ -84,6 +88,10 @@ class Bases(ABC):
                     base.snapshot, base.index, base.revision = found, found.consistent_index, found.revision
                     self._cleanup.push(copy.pop_all())
         return not base.fault
+
+    def has_diverged(self, base: Base, snapshot: Snapshot) -> bool:
+        """Return whether a base without a WAL is known to have other writes than a snapshot at the same revision."""
+        return False
 
     @abstractmethod
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:

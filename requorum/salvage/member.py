@@ -18,5 +18,7 @@ class Member:
     is_restored: bool = False
     """Like `is_forced`, this says how Requorum has recovered its cluster."""
     is_forced: bool = False
+    is_copy: bool = False
+    """It stands for a database without a WAL that the user has named, which may be from before a restore."""
     has_crashed: bool = False
     """etcd crashes on its files although they look intact. Any other base is then preferred."""

@@ -13,9 +13,10 @@ from functools import cached_property
 from pathlib import Path
 
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.snapshot_file import read_local, unreadable
+from requorum.backups.snapshot_file import FileImage, read_local, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import raft_snapshot
+from requorum.etcd.storage.ancestry import have_common_record
 from requorum.etcd.storage.backend import Db, read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content
@@ -35,7 +36,8 @@ class PathProvider:
     """The files of some inputs. Without a `version`, the newest patch of the release that wrote them is assumed."""
 
     def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "") -> None:
-        self._inputs, self._cleanup = {Member(one.label): one for one in inputs}, ExitStack()
+        self._inputs = {Member(one.label, is_copy=one.wal_dir is None): one for one in inputs}
+        self._cleanup = ExitStack()
         self._summaries = {member: db for member, one in self._inputs.items() if (db := _read_summary(one))}
         self.members: Sequence[Member] = list(self._inputs)
         self.bases: Bases = _PathBases(self._inputs, self._cleanup)
@@ -99,6 +101,17 @@ class _PathBases(Bases):
                 except OSError as error:
                     raise unreadable(label, error) from None
         return found
+
+    def has_diverged(self, base: Base, snapshot: Snapshot) -> bool:
+        if base.fault or not (base.owner and base.owner.is_copy):
+            return False
+        with (
+            suppress(DataError, OSError),
+            self._paths[base.source].open("rb") as one,
+            open(snapshot.local_path, "rb") as other,
+        ):
+            return have_common_record(FileImage(one), FileImage(other)) is False
+        return False
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         with suppress(DataError, OSError):

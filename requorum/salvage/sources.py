@@ -108,14 +108,23 @@ class Sources:
         return findings.describe_damage(log, self._known(), self._linker.mismatches) + strangers
 
     def describe_unrelated(self, chosen: Replay) -> list[str]:
-        """Return a sentence for each member's database that has no member in common with a replay."""
+        """Return a sentence for each member's database whose members, position or writes do not fit a replay."""
         ids = chosen.entries.node_ids.union(
             (one.node_id for one in chosen.entries.changes), chosen.base.member_ids if chosen.base else ()
         )
+
+        def is_unrelated(base: Base) -> bool:
+            if base.member_ids and ids.isdisjoint(base.member_ids):
+                return True
+            used = chosen.base
+            return used is not None and (
+                base.precedes_restore_of(Base.of(used)) or self._bases.has_diverged(base, used)
+            )
+
         return [
             f"{base.source} is from another cluster, or a restore lies between the two. Its data is not used."
             for base in self._bases.own
-            if base.revision > 1 and base.member_ids and ids.isdisjoint(base.member_ids)
+            if base.revision > 1 and is_unrelated(base)
         ]
 
     def _describe_unread(self) -> list[str]:
@@ -211,7 +220,8 @@ class Sources:
         strangers = {wal.member.name for wal in log.strangers}
         alone = [base for base in newest if base.owner and base.owner.name not in strangers and base.revision > 1]
         pairs += [(base, Stretch()) for base in alone if _may_belong(base, log)]
-        yield from sorted(pairs, key=lambda pair: pair[1].last if pair[1] else pair[0].index, reverse=True)
+        pairs.sort(key=lambda pair: pair[1].last if pair[1] else pair[0].index, reverse=True)
+        yield from sorted(pairs, key=lambda pair: not pair[1] and any(map(pair[0].precedes_restore_of, alone)))
         yield from ((base, one) for one in log.former for base in newest if may_continue(base, one))
 
     def _search(self, log: ClusterLog, bases: Sequence[Base], target: int | None) -> Reach | None:

@@ -176,3 +176,24 @@ def test_one_of_three_members_may_lack_writes(home: Home) -> None:
         assert "Only 1 of 3 WALs" in home.run("salvage three/m0 three/again -o 3.db")["message"]
         assert "another cluster" in home.run("salvage three old.db -o 3.db")["message"]
         assert home.run("salvage three -o 3.db --etcd ./etcd")["keys"] == 1
+
+
+def test_snapshots_of_two_histories_with_the_same_members(home: Home, tmp_path: Path) -> None:
+    [member] = Cluster.of(home.etcd, tmp_path, 1).members
+    for name, leases, puts in (("long", 20, 3), ("high", 0, 6), ("short", 0, 2)):
+        member.start([member])
+        try:
+            for n in range(puts):
+                etcdctl(member, "--dial-timeout=30s", "--command-timeout=30s", "put", f"{name}{n}", "x")
+            for _ in range(leases):  # these raise only the index
+                member.client().call("lease/grant", TTL=600)
+            etcdctl(member, "put", name, "x")
+            etcdctl(member, "snapshot", "save", f"{home.path}/{name}.db")
+        finally:
+            member.kill()
+        shutil.rmtree(member.data)
+        os.chown(home.path / f"{name}.db", NOBODY, NOBODY)
+    assert "short.db is from another cluster" in home.run("salvage long.db short.db -o two.db")["message"]
+    found = home.run("salvage long.db high.db -o two.db --accept-loss")
+    assert (found["base"], len(found["losses"])) == ("high.db", 1)
+    assert home.run("salvage old.db data -o one.db")["losses"] == []

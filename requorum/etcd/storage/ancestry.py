@@ -11,7 +11,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from requorum.etcd.bump import MARGIN
-from requorum.etcd.storage.backend import buckets_of, read_image, revision_of
+from requorum.etcd.storage.backend import buckets_of, read_db, read_image, read_record, revision_of, serve_image
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, scan
 from requorum.etcd.storage.mvcc import KeyRange
@@ -135,3 +135,18 @@ def _records(image: Image) -> Iterator[tuple[int, Put | Delete]]:
             if key := record.bytes(1):
                 put = Put(key, record.bytes(5), signed(record.number(6)), keeps_value=False, keeps_lease=False)
                 yield revision, Delete(key, b"") if is_tombstone else put
+
+
+def have_common_record(one: Image, other: Image) -> bool | None:
+    """Return whether the older of two databases has the newer one's last record up to its own revision.
+
+    Return None if a compaction may have removed it. Raises DataError.
+    """
+    summaries = [(serve_image(read_db(), image), image) for image in (one, other)]
+    (db, older), (_, newer) = sorted(summaries, key=lambda pair: pair[0].revision)
+    record = serve_image(read_record((db.revision + 1).to_bytes(8, "big")), newer)
+    if record is None:
+        return None
+    own = serve_image(read_record(record[1]), older)
+    may_be_compacted = (not own or own[1] != record[1]) and revision_of(record[1])[0] <= db.compact_revision
+    return None if may_be_compacted else record == own

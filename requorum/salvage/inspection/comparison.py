@@ -9,8 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import combinations, product
 
-from requorum.etcd.storage.ancestry import is_produced_by
-from requorum.etcd.storage.backend import read_record, revision_of, serve_image
+from requorum.etcd.storage.ancestry import have_common_record, is_produced_by
 from requorum.etcd.storage.errors import DataError
 from requorum.salvage.inspection.member import Inspection
 
@@ -59,7 +58,8 @@ def _share_history(one: Inspection, other: Inspection) -> bool | None:
         return all(verdicts)
     try:
         older, newer = sorted((one, other), key=lambda found: found.revision or 0)
-        if (is_common := _have_common_record(older, newer)) is not None:
+        images = [found.image for found in (older.database, newer.database) if found.image and found.summary]
+        if len(images) == 2 and (is_common := have_common_record(*images)) is not None:
             return is_common
         for base, member in ((older, newer), (newer, older)):
             for stretch in member.stretches:
@@ -69,16 +69,3 @@ def _share_history(one: Inspection, other: Inspection) -> bool | None:
     except DataError:
         pass
     return None
-
-
-def _have_common_record(older: Inspection, newer: Inspection) -> bool | None:
-    """Return whether the older database has the newer one's last record up to its own revision."""
-    old, new = older.database, newer.database
-    if not (old.image and old.summary and new.image and new.summary):
-        return None
-    record = serve_image(read_record((old.summary.revision + 1).to_bytes(8, "big")), new.image)
-    if record is None:
-        return None
-    own = serve_image(read_record(record[1]), old.image)
-    may_be_compacted = (not own or own[1] != record[1]) and revision_of(record[1])[0] <= old.summary.compact_revision
-    return None if may_be_compacted else record == own
