@@ -25,6 +25,7 @@ AS_NOBODY = f"""import os, sys, encodings.ascii
 import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.engine.replay.history
 import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
+import requorum.salvage.inspection.output
 from requorum.cli import main
 os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
 sys.exit(main())"""
@@ -132,6 +133,10 @@ def test_etcd_serves_every_key_from_a_damaged_wal(home: Home, tmp_path: Path) ->
             member.client().call("kv/range", key=b64(b"a"))
     finally:
         member.kill()
+
+
+def test_inspect_advises_a_bump_for_kubernetes(home: Home) -> None:
+    assert home.run("inspect old.db")["next"][0].endswith(" --bump-revision 1000000000 --mark-compacted")
 
 
 def test_only_a_replay_needs_etcd(home: Home) -> None:

@@ -11,6 +11,8 @@ from typing import Any
 
 from requorum import invocation
 from requorum.audit.text import size
+from requorum.etcd.bump import MARGIN
+from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.parsing.urls import without_credentials
 from requorum.salvage.inspection.comparison import Comparison
 from requorum.salvage.inspection.member import Inspection
@@ -90,6 +92,9 @@ def advise(inputs: Sequence[Inspection], comparison: Comparison, identities: Seq
         return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage(inputs)]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
         command = ["etcdutl", "snapshot", "restore", _argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
+        usage = inputs[0].database.usage
+        if usage and any(prefix.text.startswith(KUBERNETES_PREFIXES) for prefix in usage.largest):
+            command += ["--bump-revision", str(MARGIN), "--mark-compacted"]  # or its clients keep stale caches
         return "Restore it with your distribution's command, or with:", [shlex.join(command)]
     return "To make a snapshot that etcd can restore:", [salvage(inputs)]
 
