@@ -25,8 +25,8 @@ Item: TypeAlias = tuple[int, bytes, bytes]
 HEADER = struct.Struct("<QHHI")  # id, flags, count, overflow
 _META = struct.Struct("<IIIIQQQQQQ")
 """Magic, version, page size, flags, root page, sequence, freelist, pages, transaction, checksum."""
-_LEAF_ITEM = struct.Struct("<IIII")  # flags, position (from this item), key size, value size
-_BRANCH_ITEM = struct.Struct("<IIQ")  # position, key size, page
+LEAF_ITEM = struct.Struct("<IIII")  # flags, position (from this item), key size, value size
+BRANCH_ITEM = struct.Struct("<IIQ")  # position, key size, page
 PAGE_SIZES = tuple(1 << power for power in range(9, 17))
 HEAD = PAGE_SIZES[-1] + HEADER.size + _META.size
 """The number of leading bytes that contain both meta pages, whatever the page size."""
@@ -74,6 +74,13 @@ def _meta(head: bytes, at: int) -> Meta | None:
     return Meta(page_size, root, pages, txid) if _fnv64a(head[at : at + _META.size - 8]) == checksum else None
 
 
+def encode_meta(meta: Meta, freelist: int) -> bytes:
+    """Encode a whole meta page. `freelist` is the number of the page that lists the free ones."""
+    fields = (MAGIC, VERSION, meta.page_size, 0, meta.root, 0, freelist, meta.pages, meta.txid)
+    body = _META.pack(*fields, _fnv64a(_META.pack(*fields, 0)[:-8]))
+    return (HEADER.pack(meta.txid % 2, META, 0, 0) + body).ljust(meta.page_size, b"\0")
+
+
 def _fnv64a(data: bytes) -> int:
     value = 0xCBF29CE484222325
     for byte in data:
@@ -93,48 +100,48 @@ class Page:
 
     def children(self) -> list[int]:
         """Return the numbers of a branch page's children."""
-        return [page for _, _, page in self._items(_BRANCH_ITEM)]
+        return [page for _, _, page in self._items(BRANCH_ITEM)]
 
     def child_of(self, key: bytes) -> int | None:
         """Return the child of a branch page where a key belongs; None if the key sorts before all children."""
         at, found = HEADER.size, None
-        for position, size, below in self._items(_BRANCH_ITEM):
+        for position, size, below in self._items(BRANCH_ITEM):
             if self.data[at + position : at + position + size] > key:
                 break
-            found, at = below, at + _BRANCH_ITEM.size
+            found, at = below, at + BRANCH_ITEM.size
         return found
 
     def items(self) -> list[Item]:
         """Return the flags, key and value of each item of a leaf page."""
         data, at = self.data, HEADER.size
         found: list[Item] = []
-        for flags, position, key_size, value_size in self._items(_LEAF_ITEM):
+        for flags, position, key_size, value_size in self._items(LEAF_ITEM):
             start = at + position
             middle = start + key_size
             end = middle + value_size
             if end > len(data):
                 raise DataError(f"expected an item up to byte {end} of page {self.id}, found {len(data)} bytes")
             found.append((flags, data[start:middle], data[middle:end]))
-            at += _LEAF_ITEM.size
+            at += LEAF_ITEM.size
         return found
 
     def locate(self, key: bytes) -> tuple[int, bytes] | None:
         """Return the offset of a key's value in a leaf page, and the value; None if the page lacks the key."""
         for number, (_, found, value) in enumerate(self.items()):
             if found == key:
-                at = HEADER.size + number * _LEAF_ITEM.size
-                return at + _LEAF_ITEM.unpack_from(self.data, at)[1] + len(key), value
+                at = HEADER.size + number * LEAF_ITEM.size
+                return at + LEAF_ITEM.unpack_from(self.data, at)[1] + len(key), value
         return None
 
     @property
     def table(self) -> int:
         """The size in bytes of a leaf page's header and item table."""
-        return HEADER.size + self.count * _LEAF_ITEM.size
+        return HEADER.size + self.count * LEAF_ITEM.size
 
     def last_key(self) -> tuple[int, int]:
         """Return the offset and length of the last key in a leaf page."""
-        _, position, key_size, _ = list(self._items(_LEAF_ITEM))[-1]
-        return self.table - _LEAF_ITEM.size + position, key_size
+        _, position, key_size, _ = list(self._items(LEAF_ITEM))[-1]
+        return self.table - LEAF_ITEM.size + position, key_size
 
     def _items(self, layout: struct.Struct) -> Iterator[tuple[int, ...]]:
         end = HEADER.size + self.count * layout.size
