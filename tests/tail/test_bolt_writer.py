@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -13,10 +12,8 @@ from requorum.etcd.storage.bolt_pages import Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import page_at, scan
 from requorum.etcd.storage.bolt_writer import write_database
 from requorum.etcd.storage.errors import DataError
-from tests.tail.tail_cluster import Cluster, Etcd, b64
-
-EVERYTHING = {"key": b64(b"\0"), "range_end": b64(b"\0")}
-QUICK = ("--heartbeat-interval", "10", "--election-timeout", "100")
+from tests.tail.rescue_member import EVERYTHING, restore, single_member
+from tests.tail.tail_cluster import Etcd, b64
 
 
 def read_buckets(image: bytes) -> dict[bytes, list[tuple[bytes, bytes]]]:
@@ -27,7 +24,7 @@ def read_buckets(image: bytes) -> dict[bytes, list[tuple[bytes, bytes]]]:
 
 def test_etcd_accepts_a_rewritten_database(etcds: list[Etcd], tmp_path: Path) -> None:
     rng, path = random.Random(1), tmp_path / "new.db"
-    with Cluster.of(etcds[0], tmp_path / "source", 1, *QUICK) as cluster:
+    with single_member(etcds[0], tmp_path / "source") as cluster:
         client = cluster.members[0].client(30)
         for _ in range(12):
             puts = [(rng.randbytes(9), rng.randbytes(rng.choice((0, 300, 5000)))) for _ in range(100)]
@@ -38,12 +35,9 @@ def test_etcd_accepts_a_rewritten_database(etcds: list[Etcd], tmp_path: Path) ->
     buckets = read_buckets(path.read_bytes())
     for etcd, page_size in zip(etcds, (4096, 65536, 4096), strict=False):
         write_database(path, buckets, page_size=page_size)
-        cluster = Cluster.of(etcd, tmp_path / etcd.version, 1, *QUICK)
+        cluster = single_member(etcd, tmp_path / etcd.version)
         [member] = cluster.members
-        tool = next(found for name in ("etcdutl", "etcdctl") if (found := etcd.folder / name).exists())
-        restore = ["restore", f"--data-dir={member.data}", "--name=m0", f"--initial-cluster=m0={member.peer}"]
-        for words in (["status"], [*restore, f"--initial-advertise-peer-urls={member.peer}"]):
-            subprocess.run([tool, "snapshot", *words, path], env={"ETCDCTL_API": "3"}, check=True)
+        restore(path, member)
         with cluster:
             client = member.client(30)
             assert client.call("kv/range", **EVERYTHING)["kvs"] == expected
