@@ -137,13 +137,14 @@ class SnapshotStore:
         """Yield each key in etcd's order, with the size of its record."""
         return ((one.key, one.size) for one in self._index.locations.between(b"\0"))
 
-    def verified_sizes(self, task: progress.Task) -> Iterable[tuple[bytes, int]]:
+    def verified_sizes(self, task: progress.Task, in_tree: bytearray) -> Iterable[tuple[bytes, int]]:
         """Return what `sizes` does in any order, after verifying the order and encoding of all records.
 
-        The slower index is built only if the keys do not fit in memory.
+        The slower index is built only if the keys do not fit in memory. `in_tree` has a byte for each page of the
+        file, which is set to 1 for the leaves that were read.
         """
         sizes: dict[bytes, int] = {}
-        room, earlier, done = _MAX_SEEN_BYTES, b"", 0
+        room, earlier, done, page_size = _MAX_SEEN_BYTES, b"", 0, self._meta.page_size
         for number, leaf in enumerate(leaves(self._image, self._meta, self._buckets[_KEYS])):
             for _, revision, record in leaf.items():
                 if revision <= earlier:
@@ -154,9 +155,11 @@ class SnapshotStore:
                 elif key and room > 0:
                     room -= 0 if key in sizes else len(key) + _BYTES_PER_KEY
                     sizes[key] = len(record)
-            done += len(leaf.data)
+            span = len(leaf.data) // page_size
+            in_tree[leaf.id : leaf.id + span] = b"\1" * span
+            done += span
             if not number % 64:
-                task.update(done)
+                task.update(done * page_size)
         return sizes.items() if room > 0 else self.sizes()
 
     def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:

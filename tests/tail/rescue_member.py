@@ -94,9 +94,9 @@ def generate(etcd: Etcd, folder: Path, seed: str, objects: int = 2000) -> KnownM
             load.work(steps)
             load.client.call("kv/compaction", revision=load.revision - steps // 2, physical=True)
         load.work(100)
-        _copy_when_committed(member, load.revision, folder / "earlier.db")
+        copy_when_committed(member, load.revision, folder / "earlier.db")
         load.work(40)
-        _copy_when_committed(member, load.revision, cluster.folder / "last.db")
+        copy_when_committed(member, load.revision, cluster.folder / "last.db")
         truth = Served.read(load.client)
         member.kill()
         for path in (first_segment, *member.data.glob("member/wal/*.tmp")):
@@ -121,7 +121,7 @@ def _finish_segment(member: Member) -> Path:
     return first
 
 
-def _copy_when_committed(member: Member, revision: int, to: Path) -> None:
+def copy_when_committed(member: Member, revision: int, to: Path) -> None:
     def is_committed() -> bool:
         member.copy_database(to)
         return read_image(to.read_bytes()).revision == revision

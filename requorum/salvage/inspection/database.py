@@ -15,6 +15,7 @@ from requorum.etcd.storage.backend import Db
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
+from requorum.salvage.inspection.free_pages import FreePages
 
 
 @dataclass
@@ -26,6 +27,7 @@ class Database:
     summary: Db | None = None
     etcd_version: str = ""
     usage: Usage | None = None
+    free_pages: FreePages | None = None
     has_checksum: bool = False
     damage: str = ""
     """A sentence; empty if the database is intact."""
@@ -41,7 +43,7 @@ def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:
     except DataError:
         found.damage = "Both meta pages of the database are unreadable." if size else "The database is empty."
         return found
-    needed = meta.pages * meta.page_size
+    needed, in_tree = meta.pages * meta.page_size, bytearray(size // meta.page_size)
     with ThreadPoolExecutor(max_workers=1) as pool:
         hashed = pool.submit(hash_image, image, size - trailer, size) if found.has_checksum else None
         if not hashed:
@@ -50,8 +52,9 @@ def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:
             with progress.task("Read the database", total=needed) as task:
                 store = SnapshotStore(image)
                 found.summary, found.etcd_version = store.db, store.etcd_version
-                found.usage = estimate_usage(store.verified_sizes(task))
+                found.usage = estimate_usage(store.verified_sizes(task, in_tree))
                 store.check_other_buckets()
+            found.free_pages = FreePages(image, store.db, in_tree)
         except DataError as error:
             found.damage = f"The database cannot be read: {error}."
     if size < needed:

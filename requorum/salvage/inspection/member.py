@@ -49,6 +49,8 @@ class Inspection:
     starts: Start = "yes"
     damage: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    may_have_lost_keys: bool = False
+    """The tree is readable, but free pages have data that it lacks."""
 
     @property
     def members(self) -> tuple[DbMember, ...]:
@@ -108,9 +110,34 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
             if found.log:
                 _check_end(found, found.log)
                 _check_startup(found, found.log, paths)
+        try:
+            _check_free_pages(found)
+        except DataError as error:
+            found.add_damage(f"The database cannot be read: {error}.", "no")
     except OSError as error:
         raise unreadable(str(error.filename or source.label), error) from None
     return found
+
+
+def _check_free_pages(found: Inspection) -> None:
+    """Warn about a sign of lost keys. Each can have a harmless cause, so only two together count as damage."""
+    database = found.database
+    db, free, usage = database.summary, database.free_pages, database.usage
+    if database.damage or not (db and free and usage):
+        return
+    # etcd writes to free pages while it sends a snapshot, and repeats an interrupted commit from its WAL.
+    is_behind = not database.has_checksum and free.revision > db.revision + (found.unapplied_writes or 0)
+    lost = free.count_lost_keys(usage.keys, free.revision if is_behind else db.revision)
+    found.may_have_lost_keys = is_behind or bool(lost)
+    more = f"Free pages have about {lost:,} keys that the database lacks, while it has only {usage.keys:,}."
+    later = f"Free pages have revisions up to {free.revision}, but the database ends at {db.revision}."
+    remedy = "keep etcd stopped, and salvage these files with `--rescue`."
+    if lost and (is_behind or free.has_gap_in_tree()):
+        found.add_damage(f"{more} {later if is_behind else 'It lacks revisions that were never compacted.'}", "unsafe")
+    elif lost:
+        found.notes.append(f"{more} Unless they were deleted on purpose, {remedy}")
+    elif is_behind:
+        found.notes.append(f"{later} An interrupted write or a restore can cause that. If keys are missing, {remedy}")
 
 
 def _read_wal(found: Inspection, segments: list[tuple[str, Content]]) -> None:
