@@ -85,7 +85,7 @@ class Filled:
                 shutil.rmtree(self.directory)
         self._start()
 
-    def differences(self, host: Host) -> list[str]:
+    def differences(self, host: Host, *, with_hash: bool = True) -> list[str]:
         """Describe how a member differs from the loaded data: by key count, a sample of values, and etcd's hash."""
         wrong, keys = [], self.content.keys
         with closing(self.lab.client(host, self.patience)) as client:
@@ -95,7 +95,7 @@ class Filled:
                 key = sizes.key(number)
                 if [one.value for one in client.read_all(prefix=key).values()] != [sizes.value(number)]:
                     wrong.append(f"{host.name} lacks {key.decode()}, or has another value")
-        if (found := self._hash(host, self.content.revision)) != self.content.hash:
+        if with_hash and (found := self._hash(host, self.content.revision)) != self.content.hash:
             wrong.append(
                 f"{host.name} has the hash {found} at revision {self.content.revision}, not {self.content.hash}"
             )

@@ -3,28 +3,29 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
 from bench import command, evidence
 from bench.command import positive, say
 from bench.restore_replay import ReplayBench
+from bench.restore_rescue import RescueBench
 from bench.restore_rounds import Bench
-from bench.rounds import in_turns, median_ratio
+from bench.rounds import Leg, in_turns, median_ratio
 from bench.sizes import VALUE_BYTES
 from lab import Lab, Spec
 
 RATIO = 2.0
 """The limit at 200 MB: Requorum's time divided by that of the bare commands."""
-REPLAY_RATIO, REPLAY_MEMORY = 2.0, 300_000_000
-"""The limits of a replay at 2 GB: its time divided by that of a plain restore, and the bytes on the control node."""
+SALVAGE_RATIO, SALVAGE_MEMORY = 2.0, {"replay": 300_000_000, "rescue": 500_000_000}
+"""The limits of a salvage at 2 GB: its time divided by that of a plain restore, and the bytes on the control node."""
 
 
 def main(words: Sequence[str]) -> int:
     """Run the benchmark. Return 0 if it is within the limit, 1 if it is not or failed, and 130 after Ctrl-C."""
     arguments = _parser().parse_args(words)
-    measure = _measure_replay if arguments.replay else _measure
+    measure = _measure_rescue if arguments.rescue else _measure_replay if arguments.replay else _measure
     return command.with_lab(arguments.name, lambda folder: measure(arguments, folder))
 
 
@@ -66,19 +67,37 @@ def _measure_replay(arguments: argparse.Namespace, folder: Path) -> int:
     )
     size = bench.snapshot.stat().st_size
     say(f"\nsnapshot: {size / 1e6:.0f} MB, {bench.keys:,} values of {VALUE_BYTES:,} bytes")
-    say("\nround   load   plain    load  replay   ratio")
+    facts = {"bytes": size, "keys": bench.keys, "entries": arguments.replay}
+    return _compare(arguments, "replay", bench.plain, bench.replay, facts)
+
+
+def _measure_rescue(arguments: argparse.Namespace, folder: Path) -> int:
+    evidence.prepare(folder)
+    lab = Lab.up(Spec(name=arguments.name, members=1), say=say)
+    bench = RescueBench(lab, folder, command.reports_directory(arguments, folder), arguments.megabytes)
+    return _compare(arguments, "rescue", bench.plain, bench.rescue, {"megabytes": arguments.megabytes})
+
+
+def _compare(
+    arguments: argparse.Namespace,
+    name: str,
+    plain: Callable[[], Leg],
+    salvage: Callable[[], Leg],
+    facts: dict[str, int],
+) -> int:
+    say(f"\nround   load   plain    load  {name}   ratio")
     rounds = []
-    for number, one in enumerate(in_turns(bench.plain, bench.replay, arguments.rounds), 1):
+    for number, one in enumerate(in_turns(plain, salvage, arguments.rounds), 1):
         rounds.append(one)
         legs = "   ".join(f"{leg.load:5.2f}  {leg.seconds:6.1f}" for leg in (one.floor, one.runbook))
         say(f"{number:5}  {legs}  {one.ratio():6.2f}")
     ratio, memory = median_ratio(rounds), max(one.runbook.memory for one in rounds)
-    say(f"median ratio {ratio:.2f} (limit {REPLAY_RATIO} at 2 GB)")
-    say(f"peak memory on the control node {memory / 1e6:.0f} MB (limit {REPLAY_MEMORY / 1e6:.0f} MB)")
-    command.print_table("The quickest replay:", min(rounds, key=lambda one: one.runbook.seconds).runbook.spent)
-    result = {"bytes": size, "keys": bench.keys, "entries": arguments.replay, "ratio": ratio, "memory": memory}
+    say(f"median ratio {ratio:.2f} (limit {SALVAGE_RATIO} at 2 GB)")
+    say(f"peak memory on the control node {memory / 1e6:.0f} MB (limit {SALVAGE_MEMORY[name] / 1e6:.0f} MB)")
+    command.print_table(f"The quickest {name}:", min(rounds, key=lambda one: one.runbook.seconds).runbook.spent)
+    result = {**facts, "ratio": ratio, "memory": memory}
     command.write_result(arguments, {**result, "rounds": [asdict(one) for one in rounds]})
-    return 0 if ratio <= REPLAY_RATIO and memory <= REPLAY_MEMORY else 1
+    return 0 if ratio <= SALVAGE_RATIO and memory <= SALVAGE_MEMORY[name] else 1
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -89,7 +108,11 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser = command.parser("python bench/restore.py", text)
     parser.add_argument("--megabytes", type=positive, default=200, help="size of the snapshot (default: 200)")
-    parser.add_argument(
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument(
+        "--rescue", action="store_true", help="damage the database of one member, and compare --rescue with --restore"
+    )
+    kind.add_argument(
         "--replay",
         type=positive,
         metavar="ENTRIES",
