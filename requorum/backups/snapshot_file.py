@@ -42,10 +42,14 @@ class FileImage:
 
     def __init__(self, file: BinaryIO, task: progress.Task | None = None) -> None:
         self._descriptor, self._task = file.fileno(), task
+        self._size = 0
 
     def __getitem__(self, part: slice, /) -> bytes:
-        start = part.start or 0
-        data = os.pread(self._descriptor, part.stop - start, start)
+        start, stop = part.start or 0, part.stop
+        if stop > self._size:  # A damaged page may ask for any range, and `pread` allocates all of it first.
+            self._size = os.fstat(self._descriptor).st_size
+            start, stop = min(start, self._size), min(stop, self._size)
+        data = os.pread(self._descriptor, stop - start, start)
         if self._task is not None:
             self._task.advance(len(data))
         return data

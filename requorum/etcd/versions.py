@@ -125,7 +125,7 @@ def capabilities(version: str | Version) -> Capabilities:
 
 def numbers_of(version: str) -> Version:
     """Return the numbers of a version, such as (3, 4, 23); empty if it is unknown."""
-    found = re.match(r"\d+(\.\d+){1,2}", version)
+    found = re.match(r"\d{1,9}(\.\d{1,9}){1,2}(?!\d)", version)
     return tuple(map(int, found[0].split("."))) if found else ()
 
 

@@ -16,7 +16,7 @@ from typing import TypeVar
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
 from requorum.etcd.storage.bolt_pages import BUCKET, HEAD, Bucket, Item, bucket
 from requorum.etcd.storage.bolt_reader import Image, Range, Reader
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import JSON_ERRORS, DataError
 from requorum.etcd.storage.protobuf import parse, varint
 
 Value = TypeVar("Value")
@@ -233,7 +233,7 @@ def _member(key: bytes, value: bytes) -> DbMember:
             client_urls=tuple(str(url) for url in fields.get("clientURLs") or ()),
             is_learner=bool(fields.get("isLearner", False)),
         )
-    except (ValueError, AttributeError, TypeError) as error:
+    except JSON_ERRORS as error:
         raise DataError(
             f"expected a member in JSON in the database, found {len(value)} other bytes ({type(error).__name__})"
         ) from None
@@ -244,7 +244,7 @@ def _learners(conf_state: bytes | None) -> tuple[int, ...] | None:
         return None
     try:
         return tuple(int(found) for found in json.loads(conf_state).get("learners") or ())
-    except (ValueError, AttributeError, TypeError) as error:
+    except JSON_ERRORS as error:
         raise DataError(
             f"expected Raft's members in JSON, found {len(conf_state)} other bytes ({type(error).__name__})"
         ) from None

@@ -106,14 +106,14 @@ class Page:
         """Return the child of a branch page where a key belongs; None if the key sorts before all children."""
         at, found = HEADER.size, None
         for position, size, below in self._items(BRANCH_ITEM):
-            if self.data[at + position : at + position + size] > key:
+            if self.data[at + position : at + position + min(size, len(key) + 1)] > key:
                 break
             found, at = below, at + BRANCH_ITEM.size
         return found
 
     def items(self) -> list[Item]:
         """Return the flags, key and value of each item of a leaf page."""
-        data, at = self.data, HEADER.size
+        data, at, room = self.data, HEADER.size, len(self.data)
         found: list[Item] = []
         for flags, position, key_size, value_size in self._items(LEAF_ITEM):
             start = at + position
@@ -121,6 +121,8 @@ class Page:
             end = middle + value_size
             if end > len(data):
                 raise DataError(f"expected an item up to byte {end} of page {self.id}, found {len(data)} bytes")
+            if (room := room - end + start) < 0:
+                raise DataError(f"expected separate items in page {self.id}, found that they overlap")
             found.append((flags, data[start:middle], data[middle:end]))
             at += LEAF_ITEM.size
         return found
@@ -137,6 +139,14 @@ class Page:
     def table(self) -> int:
         """The size in bytes of a leaf page's header and item table."""
         return HEADER.size + self.count * LEAF_ITEM.size
+
+    @property
+    def used(self) -> int:
+        """The offset after the last item. Only the item table needs to have been read."""
+        if not self.count:
+            return HEADER.size
+        last = list(self._items(LEAF_ITEM if self.is_leaf else BRANCH_ITEM))[-1]
+        return self.table - LEAF_ITEM.size + sum(last[1:] if self.is_leaf else last[:2])
 
     def last_key(self) -> tuple[int, int]:
         """Return the offset and length of the last key in a leaf page."""

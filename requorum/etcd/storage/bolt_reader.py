@@ -16,6 +16,8 @@ Visited: TypeAlias = dict[int, int]
 
 READ_AHEAD = 16 << 10
 """The number of bytes requested at the start of a page. This covers most overflow pages and saves a round trip."""
+_MAX_UNUSED = 1 << 20
+"""A page with more bytes after its items is not loaded. One flipped bit in its header could otherwise take gigabytes."""
 
 
 class Image(Protocol):
@@ -179,6 +181,9 @@ def check_page(meta: Meta, number: int, seen: Visited) -> None:
 
 
 def check_overflow(meta: Meta, one: Page) -> None:
-    """Raise DataError if a page's overflow extends past the last page of the database."""
+    """Raise DataError if a page's overflow extends past the last page of the database, or far past its items."""
     if one.id + one.overflow >= meta.pages:
         raise DataError(f"expected page {one.id} to end by page {meta.pages - 1}, found {one.overflow} overflow pages")
+    length = one.overflow * meta.page_size
+    if length > _MAX_UNUSED and one.table <= len(one.data) and length > one.used + _MAX_UNUSED:
+        raise DataError(f"expected {one.used} bytes in page {one.id}, found {one.overflow} overflow pages")

@@ -6,6 +6,7 @@ from collections.abc import Generator
 
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF
 from requorum.etcd.storage.bolt_reader import Range, Reader
+from requorum.etcd.storage.errors import DataError
 
 
 def plan_detachment() -> Generator[list[Range], list[bytes], list[tuple[int, bytes]]]:
@@ -19,6 +20,8 @@ def plan_detachment() -> Generator[list[Range], list[bytes], list[tuple[int, byt
         edits.append((index[0], bytes(len(index[1]))))
     if at := (yield from reader.locate_root(b"members")):
         [header] = yield [(at, HEADER.size)]
+        if len(header) < HEADER.size:
+            raise DataError(f"expected the page of the members at byte {at}, found the end of the file")
         number, _, _, overflow = HEADER.unpack(header)
         edits.append((at, HEADER.pack(number, LEAF, 0, overflow)))
     return edits

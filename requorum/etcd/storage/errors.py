@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+JSON_ERRORS = (ValueError, AttributeError, TypeError, OverflowError, RecursionError)
+"""What decoding malformed JSON, and converting its fields, may raise."""
+
 
 class DataError(ValueError):
     """The data is not what etcd writes. The message says where, what was expected and what was found."""

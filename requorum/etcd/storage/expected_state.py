@@ -124,8 +124,12 @@ def load_keys(image: Image, store: Keyspace) -> None:
     """Fill an empty store with the keys and leases of a database. Raises DataError."""
     meta = newest_meta(image[:HEAD])
     buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
+    earlier = 0
     for _, item, value in scan(image, meta, buckets[b"key"]) if b"key" in buckets else ():
         main, tombstone = revision_of(item)
+        if not earlier <= main <= store.revision:
+            raise DataError(f"expected revisions in order up to {store.revision}, found {main} after {earlier}")
+        earlier = main
         found = parse(value)
         key = found.bytes(1)
         if not key:  # the empty record left by `snapshot restore --bump-revision`, invisible to clients

@@ -227,6 +227,8 @@ def _without_reads(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
 
 
 def _evaluate(compare: Compare, key: Key, value: bytes) -> bool:
+    if compare.result > 3:
+        return True  # etcd does not validate the operator, and an unknown one succeeds (compareKV).
     if compare.target == VALUE:
         found = (value > compare.value) - (value < compare.value)
     else:

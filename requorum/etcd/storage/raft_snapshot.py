@@ -70,7 +70,7 @@ def has_valid_checksum(size: int, head: bytes, rest: Iterable[bytes] = ()) -> bo
     """Return whether a snapshot is complete and matches its checksum. `head` and `rest` are its blocks."""
     try:
         expected, at = _read_envelope(head, size)
-    except (DataError, IndexError):
+    except DataError:
         return False
     crc = crc32c(head[at:])
     for block in rest:
@@ -84,7 +84,7 @@ def _readable(lines: Iterable[str], settled: int) -> list[ConfState]:
         try:
             name, size, head, tail = line.split()
             one = read(name, int(size), base64.b64decode(head), base64.b64decode(tail))
-        except (DataError, ValueError, IndexError):  # etcd also ignores a damaged snapshot
+        except (DataError, ValueError):  # etcd also ignores a damaged snapshot
             continue
         if one.index <= settled:
             found.append(one)
@@ -127,7 +127,7 @@ def _read_envelope(head: bytes, size: int) -> tuple[int, int]:
 def _metadata_offset(head: bytes, size: int) -> int:
     """Return the offset of raftpb's metadata. Raises DataError."""
     _, at = _read_envelope(head, size)
-    if head[at] != 0x0A:
+    if head[at : at + 1] != b"\x0a":
         return at
     length, at = varint(head, at + 1)
     return at + length

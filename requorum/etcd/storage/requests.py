@@ -219,12 +219,18 @@ def _delete(data: bytes) -> Delete:
     return Delete(found.bytes(1), found.bytes(2), bool(found.number(3)))
 
 
-def _txn(data: bytes) -> Txn:
+_MAX_DEPTH = 200
+"""etcd limits the nesting of transactions to `--max-txn-ops`, which is 128 by default."""
+
+
+def _txn(data: bytes, depth: int = 0) -> Txn:
+    if depth > _MAX_DEPTH:
+        raise DataError(f"expected at most {_MAX_DEPTH} levels of nested transactions, found more")
     txn = parse(data)
     return Txn(
         tuple(_compare(parse(one)) for one in txn.repeated.get(1, ())),
-        tuple(_operation(parse(one)) for one in txn.repeated.get(2, ())),
-        tuple(_operation(parse(one)) for one in txn.repeated.get(3, ())),
+        tuple(_operation(parse(one), depth) for one in txn.repeated.get(2, ())),
+        tuple(_operation(parse(one), depth) for one in txn.repeated.get(3, ())),
     )
 
 
@@ -238,14 +244,14 @@ def _compare(one: Message) -> Compare:
     return Compare(one.bytes(3), one.bytes(64), target, one.number(1), number, one.bytes(7))
 
 
-def _operation(one: Message) -> Operation:
+def _operation(one: Message, depth: int) -> Operation:
     fields = one.repeated
     if 2 in fields:
         return _put(one.bytes(2))
     if 3 in fields:
         return _delete(one.bytes(3))
     if 4 in fields:
-        return _txn(one.bytes(4))
+        return _txn(one.bytes(4), depth + 1)
     if 1 in fields:
         read = parse(one.bytes(1))
         return Range(signed(read.number(4)), read.bytes(1), read.bytes(2))

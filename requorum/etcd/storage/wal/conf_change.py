@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import JSON_ERRORS, DataError
 from requorum.etcd.storage.protobuf import parse
 
 CONF_CHANGE, CONF_CHANGE_V2 = 1, 2  # entry types
@@ -62,7 +62,7 @@ def _conf_change(index: int, term: int, number: int, node_id: int, context: byte
             name, peer_urls = str(member.get("name", "")), tuple(str(url) for url in member.get("peerURLs") or ())
             if kind == "add" and member.get("isPromote"):
                 kind = "promote"
-        except (ValueError, AttributeError, TypeError):
+        except JSON_ERRORS:
             raise DataError(
                 f"expected a member in JSON in the membership change at index {index}, found {len(context)} other bytes"
             ) from None

@@ -47,6 +47,7 @@ class Replay:
         self._base = 0
         self._locations = array("Q")
         self._commit = 0
+        self._is_finished = False
         self._last_stale = 0  # the last entry of an older leader that is still in the file
         self._queue: list[_Item] = []  # an unconfirmed snapshot or an entry after a gap, then all later records
 
@@ -73,6 +74,7 @@ class Replay:
 
     def finish(self) -> None:
         """End the replay. Snapshots that are still unconfirmed do not take effect."""
+        self._is_finished = True
         while self._queue:
             if self._is_at_gap:
                 raise self._gap_error()
@@ -123,6 +125,8 @@ class Replay:
     def _feed(self, item: _Item) -> None:
         if self._queue and self._is_at_gap:
             self._feed_after_gap(item)
+        elif self._is_finished and item.type == _SNAPSHOT and item.index > self._commit:
+            self.unconfirmed.append((item.index, item.term))
         elif self._queue or (item.type == _SNAPSHOT and item.index > self._commit):
             self._queue.append(item)
         elif item.type == _SNAPSHOT:

@@ -124,7 +124,12 @@ def surviving_records(content: Content, *, newest: bool) -> Generator[Record, No
     Anything else is yielded as a record of the type `DAMAGED`, except for a torn last record. The first record is yielded
     too, with its checksum as its data.
     """
-    start = last = crc = computed = 0
+    start = last = crc = computed = synced = 0
+
+    def is_damaged(at: int, *, looks_torn: bool) -> bool:
+        nonlocal synced  # One search answers for all records before its result.
+        return not (looks_torn and newest) or at < synced or bool(synced := _find_later_writes(content, at))
+
     while True:
         stop: _Stop | None = None
         for batch, stopped in _batches(content, start):
@@ -138,12 +143,12 @@ def surviving_records(content: Content, *, newest: bool) -> Generator[Record, No
                 elif data and (stored == expected or stored == crc32c(data, computed)):
                     last = end
                     yield Record(at, kind, data)
-                elif _why_damaged(content, _Stop(at, "", _has_zero_sector(content, at + 8, end)), newest=newest):
+                elif is_damaged(at, looks_torn=_has_zero_sector(content, at + 8, end)):
                     yield Record(at, DAMAGED, b"")
                 else:
                     return SegmentEnd(crc, True, last, len(content))
                 crc, computed = stored & 0xFFFFFFFF, expected & 0xFFFFFFFF
-        if stop is None or not _why_damaged(content, stop, newest=newest):
+        if stop is None or not is_damaged(stop.at, looks_torn=stop.torn):
             return SegmentEnd(crc, stop is not None, last, len(content))
         yield Record(stop.at, DAMAGED, b"")
         if not (start := _next_frame(content, stop.at)):
@@ -174,14 +179,14 @@ def _initial_crc(name: str, first: _Frame, crc: int | None) -> int:
     return found
 
 
-def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Stop | None]]:
-    """Yield the records from an offset on in batches, with unverified checksums.
+def _batches(content: Content, at: int = 0, limit: int = 0) -> Iterator[tuple[list[_Frame], _Stop | None]]:
+    """Yield the records from an offset on in batches of at most `limit` or `BATCHED`, with unverified checksums.
 
     The last batch comes with the reason for stopping, unless only zeros or the end of the file follow.
     """
     size = len(content)
     found: list[_Frame] = []
-    full = at + BATCH
+    full, limit = at + BATCH, limit or BATCHED
     while at + 8 <= size:
         (frame,) = _frame_at(content, at)
         if frame == 0:
@@ -201,7 +206,7 @@ def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Sto
             return
         found.append((at, end, kind, crc, data))
         at = end
-        if at >= full or len(found) >= BATCHED:
+        if at >= full or len(found) >= limit:
             release(content)
             yield found, None
             found, full = [], at + BATCH
@@ -238,11 +243,11 @@ def _why_damaged(content: Content, stop: _Stop, *, newest: bool) -> str:
         return "it is damaged, not half written"
     if not newest:
         return "newer segments follow"
-    return "later records follow" if _has_later_writes(content, stop.at) else ""
+    return "later records follow" if _find_later_writes(content, stop.at) else ""
 
 
-def _has_later_writes(content: Content, at: int) -> bool:
-    """Return whether later records prove that the record at this offset had been synced, so it is damaged and not torn.
+def _find_later_writes(content: Content, at: int) -> int:
+    """Return the offset of later records that show that the one at `at` had been synced; 0 if it may be torn.
 
     etcd syncs the WAL whenever it appends entries, together with the hard state after them (wal.go, Save). A power loss
     can therefore only tear a record that is not followed by such a hard state and then another entry. Later records
@@ -252,12 +257,13 @@ def _has_later_writes(content: Content, at: int) -> bool:
         begin = found.start() - 8
         if begin % 8:
             continue
-        batch, _ = next(_batches(content, begin))
+        batch, _ = next(_batches(content, begin, 2))
         if len(batch) > 1 and crc32c(batch[1][4], batch[0][3]) == batch[1][3]:
+            batch, _ = next(_batches(content, begin))
             kinds = [kind for _, _, kind, _, _ in batch if kind in (ENTRY, STATE)]
             synced = next((n for n, pair in enumerate(pairwise(kinds)) if pair == (ENTRY, STATE)), len(kinds))
-            return ENTRY in kinds[synced + 1 :]
-    return False
+            return begin if ENTRY in kinds[synced + 1 :] else 0
+    return 0
 
 
 def state_record(term: int, vote: int, commit: int, crc: int) -> bytes:

@@ -1,0 +1,1 @@
+"""Fuzzing of the readers of etcd's files. docs/design/testing.md describes the method."""
