@@ -1,0 +1,110 @@
+"""The keys at one point of a rescue: the records up to a revision, overlaid with what only the WAL has."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from requorum.etcd.storage.key_order import KeyOrder
+from requorum.etcd.storage.requests import Put, read_request
+from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.salvage.rescue.anchors import puts_of
+from requorum.salvage.rescue.history import History
+from requorum.salvage.rescue.records import DAMAGED, Record, unpack
+
+Source: TypeAlias = "Record | tuple[Stretch, int, int]"
+"""Where a value is: in a record, or in the put with some number in the entry with some index."""
+
+
+@dataclass(slots=True)
+class Version:
+    """The state of a key. `version` is 0 if it does not exist."""
+
+    revision: int = 0
+    created: int = 0
+    version: int = 0
+    lease: int = 0
+    crc: int = 0
+    source: Source | None = None
+    is_sure: bool = True
+    """Its existence and value depend on no guess."""
+    is_counted: bool = True
+    """`created` and `version` depend on no guess."""
+    slack: int = 0
+    """By how much `revision` may be wrong."""
+    after: int = 0
+    """A revision that certainly precedes it."""
+    doubted_at: int = 0
+    """The last revision at which an entry with an unknown outcome may have changed it."""
+    drift: int = 0
+    """The sum of the corrections to the estimated revision when it was written."""
+
+    @classmethod
+    def of(cls, record: Record, *, is_sure: bool = True) -> Version:
+        """Return the state that a record describes."""
+        source = None if record.condition == DAMAGED else record
+        return cls(record.revision, record.created, record.version, record.lease, record.crc, source, is_sure, is_sure)
+
+
+class Keys:
+    """Every key that has been seen, including deleted ones."""
+
+    def __init__(self, history: History) -> None:
+        self._history, self._loaded = history, 0
+        self.stored: dict[bytes, bytes] = {}
+        """The last record of each key, packed; empty if only the WAL has the key."""
+        self.written: dict[bytes, Version] = {}
+        self.earlier: dict[bytes, Record] = {}
+        """For a key with a damaged record, the last record before it that is not damaged."""
+        self.leased: defaultdict[int, set[bytes]] = defaultdict(set)
+        """The keys that have been attached to each lease at some time."""
+        self._order: KeyOrder | None = None
+        self._puts: tuple[int, list[Put]] = (0, [])
+
+    def load(self, revision: int) -> None:
+        """Take in the records up to a revision."""
+        records = self._history.records
+        while self._loaded < len(records) and (one := unpack(records[self._loaded])).revision <= revision:
+            if one.key:
+                if one.condition == DAMAGED and (before := self.record_of(one.key)) and before.condition != DAMAGED:
+                    self.earlier[one.key] = before
+                self._note(one.key, one.lease)
+                self.stored[one.key] = records[self._loaded]
+                if (old := self.written.get(one.key)) and max(old.doubted_at, old.revision + old.slack) < one.revision:
+                    del self.written[one.key]
+            self._loaded += 1
+
+    def write(self, key: bytes, version: Version) -> None:
+        """Set the state of a key from the WAL."""
+        self._note(key, version.lease)
+        self.written[key] = version
+
+    def record_of(self, key: bytes) -> Record | None:
+        """Return the last loaded record of a key."""
+        return unpack(packed) if (packed := self.stored.get(key)) else None
+
+    def between(self, key: bytes, end: bytes) -> list[bytes]:
+        """Return the keys that a request names, whether or not they exist."""
+        if not end:
+            return [key]
+        self._order = self._order or KeyOrder(self.stored)
+        return self._order.between(key, None if end == b"\0" else end)
+
+    def read_value(self, source: Source) -> bytes:
+        """Return a value. Raises OSError."""
+        if isinstance(source, Record):
+            return self._history.read_value(source)
+        stretch, index, number = source
+        if self._puts[0] != index:
+            [entry] = stretch.between(index, index)
+            self._puts = index, list(puts_of(read_request(entry.data)))
+        return self._puts[1][number].value
+
+    def _note(self, key: bytes, lease: int) -> None:
+        if key not in self.stored:
+            self.stored[key] = b""
+            if self._order:
+                self._order.add(key)
+        if lease:
+            self.leased[lease].add(key)
