@@ -16,6 +16,7 @@ FLAGS = {
     "survivor": ("HOST", "keep this host's data"),
     "accept-loss": ("", "give up writes that the survivor or snapshot lacks"),
     "accept-failover": ("", "let Patroni promote a node that may lack data"),
+    "accept-no-auth": ("", "let a rescue turn authentication off"),
     "accept-difference": ("KIND", "continue after this comparison of keys has failed"),
     "fence": ("", "if refused, still fence emptied and removed members"),
     "replace": ("HOST", "replace this host's member; may be repeated"),
@@ -49,6 +50,7 @@ class Decisions:
     accept_failover: bool = False
     differences: tuple[str, ...] = ()
     fence: bool = False
+    accept_no_auth: bool = False
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:
@@ -62,6 +64,7 @@ class Decisions:
             accept_failover="--accept-failover" in last,
             replace=tuple(value for name, value in pairs if name == "--replace"),
             differences=tuple(value for name, value in pairs if name == "--accept-difference"),
+            accept_no_auth="--accept-no-auth" in last,
             fence="--fence" in last,
             quota=parse_size(last.get("--quota", "")),
         )
@@ -74,6 +77,7 @@ class Decisions:
             *([f"--survivor {self.survivor}"] if self.survivor else []),
             *(["--accept-loss"] if self.accept_loss else []),
             *(["--accept-failover"] if self.accept_failover else []),
+            *(["--accept-no-auth"] if self.accept_no_auth else []),
             *(f"--accept-difference {kind}" for kind in self.differences),
             *(["--fence"] if self.fence else []),
             *(f"--replace {name}" for name in self.replace),
@@ -91,6 +95,7 @@ class Decisions:
             replace=tuple(sorted({*self.replace, *later.replace} - {survivor})),
             accept_failover=self.accept_failover or later.accept_failover,
             differences=tuple(sorted({*self.differences, *later.differences})),
+            accept_no_auth=self.accept_no_auth or later.accept_no_auth,
             fence=self.fence or later.fence,
             quota=later.quota or self.quota,
         )

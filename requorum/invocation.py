@@ -98,7 +98,7 @@ def command(
 
     Args:
         restore: the value of --restore in a plan or a recovery; empty for none. The default is this run's.
-        to_revision: the same for --to-revision. The default is none if `restore` is given.
+        to_revision: the same for --to-revision, or `rescue` for --rescue. The default is none if `restore` is given.
         adding: flags to add to those that this run was given.
         needs_key: the snapshot is encrypted, even if its name does not show that.
     """
@@ -109,7 +109,7 @@ def command(
     if snapshot and mode in _RESTORING_MODES:
         line += f" --restore {shlex.quote(snapshot)}"
     if revision and mode in _RESTORING_MODES:
-        line += f" --to-revision {shlex.quote(revision)}"
+        line += " --rescue" if revision == "rescue" else f" --to-revision {shlex.quote(revision)}"
     if mode in _RESTORING_MODES:
         unknown = [KEY_FILE] if needs_key or snapshot.endswith(".age") else []
         paths = json.loads(os.environ.get(_IDENTITIES, "[]")) or unknown

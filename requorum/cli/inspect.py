@@ -81,12 +81,20 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
             files.callback(source.require_unchanged)
         found = [inspect_input(source, files) for source in sources]
         comparison = compare(found)
-        advice, commands = output.advise(found, comparison, list(map(str, identities)))
-        return output.describe(found, comparison, [("next", advice), ("", [f"  {one}" for one in commands])]), {
+        is_asked, sentences, rescue = any(one.may_have_lost_keys and one.damage for one in found), list[str](), None
+        if comparison.is_shared is not False and (is_asked or any(one.database.damage for one in found)):
+            from requorum.salvage.inspection.prediction import predict_rescue
+
+            sentences, rescue = predict_rescue(sources, is_asked=is_asked)
+        advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))
+        rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
+        rows += [("next", advice), ("", [f"  {one}" for one in commands])]
+        return output.describe(found, comparison, rows), {
             "class": "damaged" if any(one.damage for one in found) else "intact",
             "message": output.conclude(found),
             "next": commands,
             "inputs": list(map(output.as_json, found)),
+            "rescue": rescue,
             "shared_history": comparison.is_shared,
             "histories": [[one.source.label for one in group] for group in comparison.histories],
             "newest": [one.source.label for one in comparison.newest],

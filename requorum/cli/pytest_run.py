@@ -32,6 +32,7 @@ _VALUES = (
 )
 _FLAGS = (
     "preconditions",
+    "rescue",
     "ask-pass",
     "ask-become-pass",
     "allow-untested-version",
@@ -72,7 +73,6 @@ If the run is interrupted, repeat the command to resume.
   requorum recover -i prod.yaml
   requorum recover -i prod.yaml --lost etcd-1 --lost etcd-2 --confirm prod
   requorum recover -i prod.yaml --restore snapshot.db
-  requorum recover -i prod.yaml --plan-file plan.json --reason INC-1234
 """,
     "abort": """\
 roll back an unfinished recovery
@@ -138,7 +138,10 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         parser.add_argument("--identity", action="append", metavar="FILE", help=text)
         text = "replay the WAL up to revision N, or to `latest`"
         parser.add_argument("--to-revision", metavar="N", help=argparse.SUPPRESS if name == "abort" else text)
-    common = tuple(flag for flag in FLAGS if flag not in ("accept-difference", "fence"))  # A refusal prints these.
+        text = "read lost keys from the database's pages"
+        parser.add_argument("--rescue", action="store_true", help=argparse.SUPPRESS if name == "abort" else text)
+    rare = ("accept-difference", "accept-no-auth", "fence")  # A refusal prints these.
+    common = tuple(flag for flag in FLAGS if flag not in rare)
     _add_decisions(parser, listed={"check": (), "abort": ("lost", "fence")}.get(name, common))
     if name in ("recover", "abort"):
         parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")

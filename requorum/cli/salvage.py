@@ -8,6 +8,7 @@ import re
 import shlex
 import sys
 from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,6 +16,7 @@ from requorum import invocation
 from requorum.cli.cluster import FAILED, REFUSED, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.decisions import FLAGS, Decisions
 from requorum.parsing.identity import parse_identity_paths
 
 if TYPE_CHECKING:
@@ -52,7 +54,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("paths", nargs="+", metavar="PATH", type=path_argument, help="the files to read")
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
+    add("--rescue", action="store_true", help="read lost keys from the database's pages")
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
+    add("--accept-no-auth", action="store_true", help=FLAGS["accept-no-auth"][1])
     add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay with this etcd (default: the one in PATH)")
     add("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
     add_option(parser)
@@ -75,14 +79,18 @@ def run(args: argparse.Namespace) -> int:
     from requorum.plugin import signals
     from requorum.remote import RemoteError, temp_directory
     from requorum.salvage.inputs import open_inputs
+    from requorum.salvage.last_resort import list_uncertain, summarize
     from requorum.salvage.local_etcd import find_etcd
-    from requorum.salvage.output import OutputError, check_output, write_output
+    from requorum.salvage.output import OutputError, check_output, listing_beside, write_output
     from requorum.salvage.rebuild import open_sources, rebuild
 
     try:
         identities = parse_identity_paths(args.identity)
     except ValueError as error:
         args.parser.error(str(error))
+    if args.rescue and args.to_revision:
+        args.parser.error("--rescue cannot stop at a revision. Omit it or --to-revision.")
+    decided = Decisions(accept_loss=args.accept_loss, accept_no_auth=args.accept_no_auth)
     signals.install_handlers()
     advice = advice_for(args.paths, args.output, identities, args.etcd)
     etcd = find_etcd(args.etcd or "etcd", advice)
@@ -96,7 +104,10 @@ def run(args: argparse.Namespace) -> int:
             check_output(args.output, inputs)
             has_begun, into = True, cleanup.enter_context(temp_directory())
             sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else ""))
-            chosen, result = rebuild(sources, args.to_revision, etcd, advice, into, accept_loss=args.accept_loss)
+            chosen, result = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
+            listing = None
+            if chosen.rescue and summarize(chosen.rescue).has_list:
+                listing = cleanup.enter_context(listing_beside(args.output, list_uncertain(chosen.rescue)))
             args.document["sha256"] = write_output(result, args.output, inputs)
             signals.ignore()
     except OutputError as error:
@@ -110,6 +121,7 @@ def run(args: argparse.Namespace) -> int:
         warn("reason", error.found)
         warn("next", error.advice)
         return FAILED
+    args.document["uncertain_file"] = str(listing.absolute()) if listing else ""
     _report(args, chosen, result, sources.highest_revision, [note for one in inputs for note in one.notes])
     return 0
 
@@ -142,6 +154,7 @@ def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest:
     from requorum.etcd.bump import MARGIN
     from requorum.etcd.versions import release_of
     from requorum.plugin.output.layout import labelled, plural
+    from requorum.salvage.last_resort import summarize
 
     tool = "ETCDCTL_API=3 etcdctl" if () < release_of(result.etcd_version) < (3, 5) else "etcdutl"
     restore = f"{tool} snapshot restore {shlex.quote(_word(args.output))} --data-dir restored.etcd"
@@ -156,15 +169,21 @@ def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest:
     steps.append(f"  {restore}")
     message = f"{args.output} has {plural(result.key_count, 'key')} at revision {result.revision}."
     base, warnings = chosen.base.label if chosen.base else "", [*notes, *chosen.notes]
+    rescued, listing = summarize(chosen.rescue) if chosen.rescue else None, args.document["uncertain_file"]
+    no_base = "No database is readable." if rescued else "None is needed, because the WAL begins with the first entry."
     rows = [
         ("SALVAGED", message),
-        ("base", f"  {base or 'None is needed, because the WAL begins with the first entry.'}"),
+        ("base", f"  {base or no_base}"),
         ("WAL", f"  {chosen.wal_label or 'Nothing had to be replayed.'}"),
+        *([("rescue", "\n".join(rescued.describe()))] if rescued else []),
+        *([("uncertain", f"  {listing}")] if listing else []),
         ("loss", "\n".join(chosen.losses) or "None. The snapshot has every write that these files record."),
         *(("note", text) for text in warnings),
         ("next", "\n".join(steps)),
     ]
     args.document.update({"class": "salvaged"}, message=message, next=[rows[-1][1]], output=str(args.output.absolute()))
     args.document.update(revision=result.revision, keys=result.key_count, base=base, wal=chosen.wal_label)
-    args.document.update(losses=chosen.losses, warnings=warnings, bump=bump)
+    args.document.update(
+        losses=chosen.losses, warnings=warnings, bump=bump, rescue=asdict(rescued) if rescued else None
+    )
     show(visible("\n".join(labelled(*row) for row in rows)))

@@ -5,10 +5,12 @@ from __future__ import annotations
 import argparse
 import os
 import re
+import shlex
 import sys
 import time
 from pathlib import Path
 
+from requorum import invocation
 from requorum.cli.cluster import load_cluster, location_argument
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
@@ -63,6 +65,14 @@ def run(args: argparse.Namespace) -> int:
         return _verify_data(args, "backup")
     if os.path.exists(args.directory) and not os.path.isdir(args.directory):
         return _verify_data(args, "snapshot")
+    if not os.path.exists(args.directory / "journal.jsonl") and any(
+        os.path.exists(args.directory / name) for name in ("member", "snap", "wal", "db")
+    ):
+        inspect = invocation.subcommand(shlex.join(["inspect", str(args.directory.absolute())]))
+        sys.stderr.write(
+            f"ERROR: {args.directory} looks like etcd's data, not a run or a backup. Check it with:\n  {inspect}\n"
+        )
+        return Status.UNUSABLE
     if args.inventory or args.identity:
         args.parser.error(f"{args.directory} is not a backup. With -i or --identity, name one: <cluster>-<time>.")
     signers = args.allowed_signers

@@ -95,6 +95,7 @@ def recall_decisions(
             accept_loss=recorded.accept_loss and has_same_survivor and not changed,
             replace=tuple(name for name in recorded.replace if name in now),
             accept_failover=recorded.accept_failover,
+            accept_no_auth=recorded.accept_no_auth,
             quota=recorded.quota,
         )
         if recorded.accept_loss and changed and not typed.accept_loss:

@@ -7,11 +7,14 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from requorum.etcd.storage.patroni import PatroniCluster
+from requorum.rescued import Rescued
 
 UPLOAD_PREFIX = "etcd-restore-"
 """Begins the name of a snapshot that was put in a host's backup directory for a restore."""
 LATEST = "latest"
 """The value of `--to-revision` that asks for every write that can be reached."""
+RESCUE = "rescue"
+"""Takes the place of that value if `--rescue` is given."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +35,8 @@ class Replayed:
     member_ids: tuple[int, ...] = ()
     losses: tuple[str, ...] = ()
     """What is or may be lost, in full sentences."""
+    rescued: Rescued | None = None
+    """Set if the keys come from a rescue. `base` then names the databases that it has read."""
 
     @property
     def target(self) -> int | None:
@@ -45,6 +50,8 @@ class Replayed:
 
     def is_same_request(self, other: Replayed | None) -> bool:
         """Return whether both ask for the same revision from the same snapshot, if any."""
+        if self.to_revision == RESCUE and not (other and other.rescued):
+            return False
         return other is not None and (self.target, self.restore_sha256) == (other.target, other.restore_sha256)
 
     def digest(self, revision: int) -> str:
@@ -109,6 +116,10 @@ class Snapshot:
     """The highest revision that clients may have seen, according to the files that were read for a replay."""
     later_wal: str = ""
     """A WAL with later writes, which a plain restore drops."""
+    alternative: str = ""
+    """If there is a choice between a rescue and intact data, the one that was not taken, with its command."""
+    uncertain_file: str = ""
+    """Where this run has listed the uncertain keys of a rescue."""
 
     def path_in(self, backup_directory: PurePosixPath) -> PurePosixPath:
         """Return where a host has the file during a restore. A file of this name is complete and has been verified."""

@@ -19,6 +19,7 @@ from requorum.etcd.config.editable import checksums
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.snapshot import Replayed
+from requorum.rescued import Rescued
 
 PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"
@@ -350,7 +351,12 @@ def _restore(data: dict[str, Any]) -> Restore:
 
 def _replayed(data: dict[str, Any]) -> Replayed:
     lists = {name: tuple(data.get(name, ())) for name in ("member_ids", "losses")}
-    return Replayed(**{**_known_fields(Replayed, data), **lists})
+    rescued = _rescued(data["rescued"]) if data.get("rescued") else None
+    return Replayed(**{**_known_fields(Replayed, data), **lists, "rescued": rescued})
+
+
+def _rescued(data: dict[str, Any]) -> Rescued:
+    return Rescued(**{**_known_fields(Rescued, data), "missing": tuple(map(tuple, data.get("missing", ())))})
 
 
 def _repair(data: dict[str, Any]) -> RepairWork:

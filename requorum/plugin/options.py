@@ -18,7 +18,7 @@ import pytest
 from requorum import bundle, invocation
 from requorum.audit.journal.records import Mode
 from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
-from requorum.etcd.snapshot import LATEST
+from requorum.etcd.snapshot import LATEST, RESCUE
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
@@ -109,6 +109,7 @@ def add_options(parser: pytest.Parser) -> None:
     group.addoption(
         "--to-revision", metavar="N|latest", help="rebuild the cluster at this revision, by replaying a member's WAL"
     )
+    group.addoption("--rescue", action="store_true", default=None, help="read lost keys from the database's pages")
     for name, (metavar, text) in FLAGS.items():
         if metavar:
             group.addoption(f"--{name}", action="append", metavar=metavar, help=text)
@@ -171,7 +172,7 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
                 "Only options may follow `--`. If it is an inventory, give it with -i.",
             )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
-    ours = [f"--{name}" for name in (*_VALUES, *FLAGS) if _is_given(config, name)]
+    ours = [f"--{name}" for name in (*_VALUES, "rescue", *FLAGS) if _is_given(config, name)]
     ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if ours:
         raise usage_error(
@@ -219,6 +220,7 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
             "plan-file",
             "restore",
             "to-revision",
+            "rescue",
             "identity",
             *(FLAGS if is_fleet(config) else ()),
         )
@@ -371,9 +373,9 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
             raise DecisionError(f"--quota needs a size between 1MB and 1TiB, such as 8GiB. Found {quoted(text)}.")
     if config.option.abort:
         replace, quota = (), 0
-    elif (config.option.restore or config.option.to_revision) and (replace or quota):
+    elif (config.option.restore or config.option.to_revision or config.option.rescue) and (replace or quota):
         flag = "--replace" if replace else "--quota"
-        other = "--restore" if config.option.restore else "--to-revision"
+        other = "--restore" if config.option.restore else "--rescue" if config.option.rescue else "--to-revision"
         raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
     if replace or quota:
         _require_repair_steps(replace, quota)
@@ -381,7 +383,8 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
     if unknown := [kind for kind in differences if kind not in DIFFERENCES]:
         raise DecisionError(f"--accept-difference needs one of {', '.join(DIFFERENCES)}. Found {quoted(unknown[0])}.")
     loss, failover = bool(config.option.accept_loss), bool(config.option.accept_failover)
-    return Decisions(lost, "".join(survivor), loss, replace, quota, failover, differences, bool(config.option.fence))
+    fence, no_auth = bool(config.option.fence), bool(config.option.accept_no_auth)
+    return Decisions(lost, "".join(survivor), loss, replace, quota, failover, differences, fence, no_auth)
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
@@ -410,10 +413,14 @@ def snapshot_of(config: pytest.Config) -> str:
 
 
 def revision_of(config: pytest.Config) -> str:
-    """Return the value of --to-revision; empty if there is none. An abort ignores it. Raises UsageError."""
+    """Return the value of --to-revision, `RESCUE` for --rescue, or nothing. An abort ignores it. Raises UsageError."""
     given: str | None = config.option.to_revision
+    if config.option.rescue and given is None:
+        given = LATEST
     if given is None or config.option.abort:
         return ""
+    if config.option.rescue and given != LATEST:
+        raise usage_error("--rescue cannot stop at a revision.", "Omit it or --to-revision. Nothing was changed.")
     if given != LATEST and not (re.fullmatch("[0-9]{1,19}", given) and 0 < int(given) < 2**63):
         raise usage_error(
             f"--to-revision needs a revision, which is a positive whole number, or `{LATEST}`. Found {quoted(given)}.",
@@ -422,11 +429,12 @@ def revision_of(config: pytest.Config) -> str:
     from requorum.procedures import salvage
 
     if not salvage.is_available():
+        flag = "--rescue" if config.option.rescue else "--to-revision"
         raise usage_error(
-            f"--to-revision needs runbook/{salvage.STEPS_FILE}, which is missing. Update your copy of the runbook.",
+            f"{flag} needs runbook/{salvage.STEPS_FILE}, which is missing. Update your copy of the runbook.",
             "Nothing was changed.",
         )
-    return given.lstrip("0")
+    return RESCUE if config.option.rescue else given.lstrip("0")
 
 
 def _shared_options(config: pytest.Config) -> list[str]:

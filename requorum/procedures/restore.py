@@ -33,6 +33,7 @@ from requorum.parsing.location import is_url
 from requorum.problems import Problem
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
+from requorum.rescued import UNCERTAIN_KEYS
 
 if TYPE_CHECKING:
     from requorum.engine.replay.replayer import Replayer
@@ -186,6 +187,7 @@ class RestoreProcedure(Procedure):
                 restore.revision,
                 True,
                 restore.bump,
+                notes=_rescue_notes(restore.replayed),
                 **_replay_fields(restore.replayed),
             )
         elif snapshot is not None:
@@ -201,7 +203,7 @@ class RestoreProcedure(Procedure):
                 taken_at=_as_text(snapshot.taken_at),
                 modified_at=_as_text(snapshot.modified_at),
                 etcd_version=snapshot.etcd_version,
-                notes=snapshot.notes,
+                notes=(*_rescue_notes(snapshot.replayed), *snapshot.notes),
                 **_replay_fields(snapshot.replayed),
             )
 
@@ -295,10 +297,22 @@ class RestoreProcedure(Procedure):
         return f"It restores {self._restore.source}." if self._restore else "", "same state"
 
 
+def _rescue_notes(replayed: Replayed | None) -> tuple[str, ...]:
+    if replayed is None or replayed.rescued is None:
+        return ()
+    listed = f"The run that began this rescue has listed what is uncertain in its {UNCERTAIN_KEYS}."
+    return (*replayed.rescued.describe(), *[listed] * replayed.rescued.has_list)
+
+
 def _replay_fields(replayed: Replayed | None) -> dict[str, Any]:
     if replayed is None:
         return {}
-    return {"to_revision": replayed.to_revision or LATEST, "base": replayed.base, "wal": replayed.wal}
+    return {
+        "to_revision": str(replayed.target or LATEST),
+        "base": replayed.base,
+        "wal": replayed.wal,
+        "rescue": replayed.rescued,
+    }
 
 
 def describe_contents(snapshot: Snapshot) -> str:

@@ -1,4 +1,4 @@
-"""The restore whose snapshot Requorum makes itself, from a base and a WAL: a salvage, or `--to-revision`."""
+"""The restore whose snapshot Requorum makes itself, from a base and a WAL: a salvage, `--rescue` or `--to-revision`."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from requorum.diagnosis.restore.records import RestoredCluster, find_restored_cl
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.members import classify
 from requorum.engine.run import Run
-from requorum.etcd.snapshot import Replayed, Snapshot
+from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.restore import RESTORE_OPTION, REVISION_OPTION, RestoreProcedure, describe_contents
+from requorum.rescued import UNCERTAIN_KEYS
 
 STEPS_FILE = "test_salvage.py"
 _SALVAGES = "salvages"
@@ -138,6 +139,8 @@ class SalvageProcedure(RestoreProcedure):
         if self._is_replaying and verdict is Verdict.UNPROVEN:
             return "It could not be established that rebuilding the cluster is safe."
         if (replayed := self._replayed) and verdict is Verdict.RESTORE:
+            if replayed.rescued:
+                return "A new cluster is to start from the keys that can be rescued from the damaged data."
             if replayed.to_revision:
                 return "A new cluster is to start at the requested revision."
             return "No member can start from its own files. A new cluster is to start from the salvaged data."
@@ -153,6 +156,7 @@ class SalvageProcedure(RestoreProcedure):
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
             yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}.", *snapshot.notes))
+            yield from _rescue_items(snapshot)
             return
         yield from super().inputs()
         if snapshot and snapshot.later_wal and not self.run.acts:  # otherwise the confirmation says it
@@ -162,6 +166,8 @@ class SalvageProcedure(RestoreProcedure):
         """Yield why the options have no effect, if the cluster already comes from them."""
         if not self._is_replaying:
             yield from super().remarks()
+        elif self.run.current_diagnosis.is_already_restored and self.run.options.get(REVISION_OPTION) == RESCUE:
+            yield salvage.ALREADY_RESCUED
         elif self.run.current_diagnosis.is_already_restored:
             present = find_restored_cluster(list(self.run.reached.values()))
             rebuilt_at = present.restore.revision + present.restore.bump if present else 0
@@ -175,9 +181,14 @@ class SalvageProcedure(RestoreProcedure):
             if snapshot and snapshot.later_wal:
                 yield "Warning", salvage.describe_later_writes(snapshot.later_wal)
             return
-        yield "Base", f"  {replayed.base}" if replayed.base else "None is needed: the WAL begins with the first entry."
+        no_base = (
+            "No database is readable." if replayed.rescued else "None is needed: the WAL begins with the first entry."
+        )
+        yield "Base", f"  {replayed.base}" if replayed.base else no_base
         yield "WAL", f"  {replayed.wal}" if replayed.wal else "There is nothing to replay."
         yield "Result", f"{describe_contents(snapshot)}."
+        if replayed.rescued:
+            yield "Rescue", "\n".join(replayed.rescued.describe())
         if snapshot.key_count == 0:
             yield "Warning", "The result contains no keys."
         if any(facts.has_data or facts.db_only_revision for facts in self.run.reached.values()):
@@ -188,6 +199,7 @@ class SalvageProcedure(RestoreProcedure):
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
             yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}."))
+            yield from _rescue_items(snapshot)
         else:
             yield from super().results()
 
@@ -196,14 +208,14 @@ class SalvageProcedure(RestoreProcedure):
         restore, cluster = self._restore, self.run.inventory.cluster
         if not (restore and restore.replayed) or self.run.current_diagnosis.verdict is not Verdict.RESTORE:
             return super().heading()
-        what = f"rebuild cluster {cluster}" if restore.replayed.to_revision else f"salvage cluster {cluster}"
-        return f"This run will {what} at revision {restore.revision}."
+        verb = "rescue" if restore.replayed.rescued else "rebuild" if restore.replayed.to_revision else "salvage"
+        return f"This run will {verb} cluster {cluster} at revision {restore.revision}."
 
     @property
     def snapshot_hash(self) -> str:
         """For a replay, a hash of what it is made from. The file's own differs from run to run."""
         restore = self._restore
-        if restore and restore.replayed and restore.replayed.wal:
+        if restore and restore.replayed and restore.replayed.wal and not restore.replayed.rescued:
             return restore.replayed.digest(restore.revision)
         return super().snapshot_hash
 
@@ -214,6 +226,15 @@ class SalvageProcedure(RestoreProcedure):
             yield from ((text, "<SHA-256>") for text in (restore.snapshot, restore.snapshot[:16]))
             if restore.bump:
                 yield str(restore.bump), "<bump>"
+
+
+def _rescue_items(snapshot: Snapshot) -> Iterator[Item]:
+    if snapshot.replayed and (rescued := snapshot.replayed.rescued):
+        yield "rescue", "\n".join(rescued.describe())
+        if snapshot.uncertain_file:
+            yield "uncertain", f"  {snapshot.uncertain_file}"
+        elif rescued.has_list:
+            yield "uncertain", f"See {UNCERTAIN_KEYS} in the directory of the run that began this rescue."
 
 
 def _refusal(*problems: Problem) -> Diagnosis:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from requorum import invocation
 from requorum.decisions import Decisions
+from requorum.etcd.snapshot import RESCUE
 
 
 class Advice:
@@ -19,8 +20,8 @@ class Advice:
     """What remains if a replay fails."""
     safeguard = "The current data is backed up first."
 
-    def command(self, revision: int | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
-        """Return the command that leads to a revision. `restore` is as in `invocation.command`."""
+    def command(self, revision: int | str | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
+        """Return the command that leads to a revision, or to `RESCUE`. `restore` is as in `invocation.command`."""
         adding = Decisions(accept_loss=accept_loss)
         return invocation.command("recovery", restore=restore, to_revision=str(revision or ""), adding=adding)
 
@@ -36,9 +37,10 @@ class PathAdvice(Advice):
     def __init__(self, arguments: Sequence[str]) -> None:
         self._arguments = arguments
 
-    def command(self, revision: int | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
+    def command(self, revision: int | str | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
         """Return the command that leads to a revision. Every base is among the paths, so `restore` is not needed."""
-        options = ["--to-revision", str(revision)] * bool(revision) + ["--accept-loss"] * accept_loss
+        options = ["--rescue"] if revision == RESCUE else ["--to-revision", str(revision)] * bool(revision)
+        options += ["--accept-loss"] * accept_loss
         return invocation.subcommand(shlex.join(["salvage", *self._arguments, *options]))
 
 

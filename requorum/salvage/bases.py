@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.backups.snapshot_file import FileImage, SnapshotError, read_file, read_local
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import Db
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.salvage.inspection.free_pages import FreePages
 from requorum.salvage.member import Member
 
 
@@ -84,10 +86,18 @@ class Bases(ABC):
                 found = self._fetch(base, copy)
                 if isinstance(found, str):
                     base.fault = found
+                elif base.owner and (lost := _count_lost_keys(found)):
+                    base.fault = (
+                        f"The database {base.source} is damaged: about {lost:,} keys are only on its free pages."
+                    )
                 else:
                     base.snapshot, base.index, base.revision = found, found.consistent_index, found.revision
                     self._cleanup.push(copy.pop_all())
         return not base.fault
+
+    def file_of(self, base: Base) -> Path:
+        """Return a verified base, or one of `own` even if it is damaged, as a local file."""
+        return Path(base.snapshot.local_path) if base.snapshot else self._own_file(base)
 
     def has_diverged(self, base: Base, snapshot: Snapshot) -> bool:
         """Return whether a base without a WAL is known to have other writes than a snapshot at the same revision."""
@@ -98,8 +108,27 @@ class Bases(ABC):
         """Return whether a member's database has the newest record of a snapshot; False if that is unknown."""
 
     @abstractmethod
+    def _own_file(self, base: Base) -> Path:
+        """Return one of `own` as a local file, without reading it. It is fetched only once."""
+
+    @abstractmethod
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
         """Return a base as a verified local file, or why it is unusable. Closing `copy` removes any copy."""
+
+
+def _count_lost_keys(snapshot: Snapshot) -> int:
+    """Estimate what a stale page has cut off from a valid tree.
+
+    Free pages are read only if the tree lacks a revision, or if it is small and ends at the last compaction.
+    """
+    with suppress(DataError, OSError), open(snapshot.local_path, "rb") as file:
+        image, db = FileImage(file), read_local(snapshot.local_path, read_db())
+        count, has_gap = snapshot.size // db.page_size, FreePages(image, db, bytearray()).has_gap_in_tree()
+        if has_gap or (db.revision <= db.compact_revision + 1 and 2 * snapshot.key_count < count):
+            pages = FreePages(image, db, bytearray(count))
+            if has_gap or pages.revision > db.revision:
+                return pages.count_lost_keys(snapshot.key_count, pages.revision)
+    return 0
 
 
 def read_copy(file: Path, label: str) -> Snapshot | str:

@@ -143,5 +143,11 @@ def offer(
     return lines(*text, f"If you have another snapshot of this cluster, name it {advice.naming}.")
 
 
+def offer_instead(what: str, revision: int, key_count: int, command: str) -> str:
+    """Return the choice that was not taken, with its command."""
+    keys = f"{key_count:,} key{'s' * (key_count != 1)}"
+    return lines(f"The other choice is {what}, with {keys} at revision {revision}:", f"  {command}")
+
+
 def _span(one: str, several: str, first: int, last: int) -> str:
     return f"{one} {first}" if first == last else f"{several} {first} to {last}"

@@ -9,7 +9,7 @@ import errno
 import hashlib
 import os
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
@@ -64,6 +64,23 @@ def write_output(snapshot: Snapshot, path: Path, inputs: Sequence[Input]) -> str
     except OSError as error:
         raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
     return digest.hexdigest()
+
+
+@contextmanager
+def listing_beside(snapshot: Path, lines: Iterable[bytes]) -> Iterator[Path]:
+    """Write the uncertain keys of a snapshot, and remove them again if the block fails. Raises OutputError."""
+    path = snapshot.with_name(f"{snapshot.name}.uncertain.txt")
+    check_output(path)
+    try:
+        with _published(path) as file:
+            file.writelines(lines)
+    except OSError as error:
+        raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
+    try:
+        yield path
+    except BaseException:
+        path.unlink(missing_ok=True)
+        raise
 
 
 @contextmanager

@@ -119,6 +119,9 @@ class _PathBases(Bases):
             return path is not None and record is not None and record == read_local(path, read_record(record[1]))
         return False
 
+    def _own_file(self, base: Base) -> Path:
+        return self._paths[base.source]
+
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
         path = self._paths[base.source]
         is_snapshot = base.owner is not None and self._inputs[base.owner].kind in ("snapshot", "backup")

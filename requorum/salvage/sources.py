@@ -2,30 +2,36 @@
 
 The search widens only as far as it must: the newest segments of the members' WALs, then all of them, then old copies. Old
 copies of a WAL are used only for a revision that is given by number, because "latest" means the members' own history.
-S3 is asked last, and only if a backup there could improve the result.
+S3 is asked last, and only if a backup there could improve the result. If that still loses writes and a database is
+damaged, a rescue of its pages is compared with it.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 
-from requorum.backups.snapshot_file import SnapshotError
+from requorum.backups.snapshot_file import SnapshotError, read_file
 from requorum.diagnosis.wording import command, lines
-from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.timeline import Timeline
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.problems import Problem
-from requorum.remote import LocalDiskFullError
-from requorum.salvage import findings
+from requorum.remote import LocalDiskFullError, temp_directory
+from requorum.salvage import findings, last_resort
 from requorum.salvage.advice import Advice
 from requorum.salvage.bases import Base
 from requorum.salvage.provider import Provider
 from requorum.salvage.reach import Linker, Reach, may_continue, shares_members
+from requorum.salvage.rescue.result import Rescue
 from requorum.salvage.wals import ClusterLog
+
+_WITHOUT_BASE = ("nothing-to-replay", "wal-gap", "wal-other-history")
+"""The refusals that a rescue may overcome."""
 
 
 @dataclass(frozen=True)
@@ -49,6 +55,10 @@ class Replay:
     """Which files are damaged or were left out, in sentences."""
     is_current: bool = True
     """This is the members' history, and not one that a restore has replaced."""
+    rescue: Rescue | None = None
+    """If this is set, there are no entries, and no base until `Sources.write_rescue` has made it."""
+    alternative: str = ""
+    """If there is a choice between a rescue and intact data, the one that was not taken, with its command."""
 
     @property
     def loss_summary(self) -> tuple[str, ...]:
@@ -73,16 +83,117 @@ class Sources:
         self._provider, self._members = provider, provider.members
         self._bases, self._wals, self._advice = provider.bases, provider.wals, provider.advice
         self._given, self._empty = Base.of(given) if given else None, Base()
+        self._cleanup = ExitStack()
         self._linker = Linker(self._bases, self._wals, provider.version)
         self.highest_revision = max((one.revision for one in self._members), default=0)
         """The highest revision that the files allow clients to have seen. `choose` raises it."""
 
     def close(self) -> None:
         """Remove the copies."""
+        self._cleanup.close()
         self._provider.close()
 
     def choose(self, target: int | None) -> Replay:
         """Return the replay that leads to a revision, or to the latest one. Raises SnapshotError and LocalDiskFullError."""
+        if target is not None or self._given:
+            return self._choose_intact(target)
+        try:
+            chosen = self._choose_intact(None)
+        except SnapshotError as error:
+            if error.problem.code not in _WITHOUT_BASE:
+                raise
+            return self._rescue_instead_of(error)
+        found = self._try_rescue() if chosen.may_lose else None
+        if found is None or found.rescue is None:
+            return chosen
+        if last_resort.keeps_more(
+            found.rescue, chosen.base.label if chosen.base else "", chosen.revision, chosen.key_count
+        ):
+            return replace(found, alternative=self._offer(chosen))
+        has_more = found.revision > chosen.revision or found.key_count > chosen.key_count
+        return replace(chosen, alternative=self._offer(found)) if has_more else chosen
+
+    def rescue(self) -> Replay:
+        """Return a rescue, even if the databases look intact. Raises SnapshotError and LocalDiskFullError."""
+        for base in self._bases.own:
+            self._bases.file_of(base)  # before the WAL, which then has what a running etcd wrote during the copy
+        log = self._wals.read()
+        found = last_resort.plan_from(self._provider, [self._given] if self._given else self._backups(log))
+        revision, index = found.revision, found.last_index
+        timeline = Timeline(revision, index, [index], [found.last_term], [found.key_count], (), ())
+        self.highest_revision = max(
+            self.highest_revision, found.highest_revision, revision + max(0, log.last_index - index)
+        )
+        notes = [*findings.describe_damage(log, self._known(), {}), *found.notes, *self._describe_unread()]
+        return Replay(
+            base=None,
+            wal_label=found.wal_label,
+            host="",
+            entries=Stretch(),
+            last_index=index,
+            last_term=found.last_term,
+            revision=revision,
+            key_count=found.key_count,
+            losses=(*found.losses, *self._losses(Reach(Base(index=index), Stretch(), timeline), revision, log)),
+            notes=tuple(notes),
+            rescue=found,
+        )
+
+    def write_rescue(self, chosen: Replay) -> Replay:
+        """Return a rescue with its verified result as the base, and any other replay as it is. Raises like `choose`."""
+        if chosen.rescue is None:
+            return chosen
+        with ExitStack() as copy:
+            path = copy.enter_context(temp_directory()) / "rescued.db"
+            try:
+                chosen.rescue.write(path)
+            except DataError as error:
+                raise last_resort.failure(error, self._advice) from None
+            result = read_file(path, "The result of the rescue")
+            self._cleanup.push(copy.pop_all())
+        return replace(chosen, base=replace(result, label=", ".join(chosen.rescue.used), modified_at=None))
+
+    def _backups(self, log: ClusterLog) -> list[Base]:
+        self._bases.add_bucket()
+        return [base for base in _usable(self._bases.copies) if _may_belong(base, log)]
+
+    def _try_rescue(self) -> Replay | None:
+        """Return a rescue if no member serves, a database was found damaged, and some keys are readable."""
+        is_damaged = any(base.fault or base in self._linker.mismatches for base in self._bases.own)
+        if not is_damaged or any(one.is_serving for one in self._members):
+            return None
+        try:
+            return self.rescue()
+        except SnapshotError as error:
+            if error.problem.code != "nothing-to-rescue":
+                raise
+            return None
+
+    def _rescue_instead_of(self, refusal: SnapshotError) -> Replay:
+        """Return a rescue if it keeps more than the newest backup. Otherwise raise the refusal, with any offer."""
+        for base in _usable(self._bases.own):
+            self._bases.verify(base)
+        found = self._try_rescue()
+        if found is None or found.rescue is None:
+            raise refusal
+        verified = (base.snapshot for base in self._backups(self._wals.read()) if base.snapshot)
+        backup = max(verified, key=lambda one: one.revision, default=Snapshot("", 0, "", 0, 0))
+        if not last_resort.keeps_more(found.rescue, backup.label, backup.revision, backup.key_count):
+            raise SnapshotError(replace(refusal.problem, remedy=lines(self._offer(found), refusal.problem.remedy)))
+        if not backup.label:
+            return found
+        restore = self._advice.command(None, backup.label, accept_loss=True)
+        return replace(
+            found, alternative=findings.offer_instead(backup.label, backup.revision, backup.key_count, restore)
+        )
+
+    def _offer(self, other: Replay) -> str:
+        files = " and ".join(filter(None, (other.base.label if other.base else "", other.wal_label)))
+        what = "a rescue of the damaged data" if other.rescue else f"only the intact data in {files}"
+        line = self._advice.command(RESCUE if other.rescue else other.revision, accept_loss=True)
+        return findings.offer_instead(what, other.revision, other.key_count, line)
+
+    def _choose_intact(self, target: int | None) -> Replay:
         if target is None and self._given is None:
             self._require_member_data()
         try:
@@ -109,6 +220,11 @@ class Sources:
 
     def describe_unrelated(self, chosen: Replay) -> list[str]:
         """Return a sentence for each member's database whose members, position or writes do not fit a replay."""
+        if chosen.rescue:
+            unused = (base for base in _usable(self._bases.own) if base.source not in chosen.rescue.used)
+            return [
+                f"{base.source} is not known to share the rescued history. Its data is not used." for base in unused
+            ]
         ids = chosen.entries.node_ids.union(
             (one.node_id for one in chosen.entries.changes), chosen.base.member_ids if chosen.base else ()
         )
@@ -162,9 +278,9 @@ class Sources:
         except SnapshotError as refusal:
             offer = refusal.problem.remedy
         else:
-            if other.revision == failed.revision:
+            if other.revision == failed.revision and not (other.rescue and other.may_lose):
                 return other
-            earlier = self._advice.command(other.revision)
+            earlier = self._advice.command(RESCUE if other.rescue else other.revision)
             offer = lines(f"Without {failed.base.label}, revision {other.revision} can be reached:", command(earlier))
         raise SnapshotError(replace(error.problem, remedy=lines(error.problem.remedy, offer)))
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+import random
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, wait
+from lab import Lab, kubernetes, wait
+from tests import database_damage
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
 from tests.rehearsal.restores import (
@@ -202,4 +205,58 @@ def test_single_control_plane_with_a_damaged_wal_serves_again(labs: Labs) -> Non
     done = run(lab, "--accept-loss")
     print(done.output)
     assert_succeeded(done, "This run will salvage", "The revision was bumped")
+    assert_control_plane(lab, objects)
+
+
+@pytest.mark.full
+def test_rescue_of_a_serving_member_is_aborted_resumed_and_not_repeated(labs: Labs) -> None:
+    lab = labs(members=1, etcd="3.5.30")
+    [host] = lab.hosts
+    for number in range(20):
+        put(lab, host, b"/large/%02d" % number, b"x" * 500)
+    original = fill(lab)
+    lab.break_hosts([host], "stopped")
+    database = lab.data_directory(host) / "member/snap/db"
+    database.write_bytes(database_damage.damage("stale-root", database.read_bytes(), random.Random(1)))
+    lab.run(host, "systemctl start etcd")
+    assert keys_of(lab, host) != original.keys
+    refused = run(lab, "--rescue")
+    print(refused.output)
+    assert_refused(refused, "from intact pages", "--rescue", "--accept-loss")
+
+    asked = ("--rescue", "--accept-loss")
+    kill_after(lab, "InstallRestored", *asked)
+    assert_succeeded(run(lab, "--abort"))
+    approved = (*asked, "--plan-file", str(run(lab, "--plan", *asked).folder))
+    kill_after(lab, "MoveAside", *approved)
+    done = run(lab, *approved)
+    print(done.output)
+    assert_succeeded(done, "This run will rescue", "from intact pages")
+    assert_restored(lab, original)
+    assert json.loads((done.folder / "summary.json").read_text())["rescue"]["auth"] == "off"
+    assert "from intact pages" in (done.folder / "report.html").read_text()
+    assert_outcome(run_unchanged(lab, *asked), exit=0, outcome="healthy", verdict="healthy")
+
+
+@pytest.mark.full
+def test_single_control_plane_with_lost_writes_and_a_purged_wal_is_rescued(labs: Labs) -> None:
+    lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
+    [host] = lab.hosts
+    member, manifest = lab.data_directory(host) / "member", "/etc/kubernetes/manifests/etcd.yaml"
+    database, first = member / "snap/db", min(member.glob("wal/*.wal"))
+    objects = create(lab, host, "old", 40)
+    lab.run(host, f"sed -i -E 's/^( *- )--snapshot-count=.*/\\1--snapshot-count=20\\n\\1--max-wals=1/' {manifest}")
+    wait.until(lambda: any(member.glob("snap/*.snap")) and kubernetes.ready(lab, host), "etcd restarts", 120)
+    for number in range(90):
+        put(lab, host, b"/filler", b"x" * (1_400_000 if number < 48 else 1))
+    wait.until(lambda: not first.exists(), "etcd purges its first WAL segment", 60)
+    earlier = database.read_bytes()
+    objects |= create(lab, host, "new", 40)
+    wait.until(lambda: b"new-39" in database.read_bytes(), "etcd commits", 15)
+    lab.power_off(host)
+    database.write_bytes(database_damage.damage("lost-writes", database.read_bytes(), random.Random(1), earlier))
+    lab.boot(host)
+    done = run(lab, "--rescue", "--accept-loss")  # etcd may crash on this damage, or serve what is left
+    print(done.output)
+    assert_succeeded(done, "This run will rescue", "The revision was bumped")
     assert_control_plane(lab, objects)

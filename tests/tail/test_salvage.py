@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import shlex
 import shutil
 import signal
@@ -13,10 +14,14 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from requorum.salvage.last_resort import list_uncertain
+from requorum.salvage.rescue.result import UncertainKey
+from tests.database_damage import damage
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
 NOBODY = 65534
@@ -25,7 +30,7 @@ AS_NOBODY = f"""import os, sys, encodings.ascii
 import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.engine.replay.history
 import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
-import requorum.salvage.inspection.output
+import requorum.salvage.inspection.output, requorum.salvage.inspection.prediction, encodings.unicode_escape
 from requorum.cli import main
 os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
 sys.exit(main())"""
@@ -202,3 +207,56 @@ def test_snapshots_of_two_histories_with_the_same_members(home: Home, tmp_path: 
     found = home.run("salvage long.db high.db -o two.db --accept-loss")
     assert (found["base"], len(found["losses"])) == ("high.db", 1)
     assert home.run("salvage old.db data -o one.db")["losses"] == []
+
+
+def test_a_rescue_is_predicted_decided_and_written(home: Home) -> None:
+    """The first file has lost its meta pages, and the second also the pages that mention authentication."""
+    pages = bytes(8192) + (home.path / "data/member/snap/db").read_bytes()[8192:]
+    blocks = (pages[at : at + 4096] for at in range(0, len(pages), 4096))
+    no_auth = b"".join(bytes(4096) if b"auth" in block else block for block in blocks)
+    for name, content in (("no-meta", pages), ("no-auth", no_auth), ("zeros", bytes(1 << 16))):
+        (home.path / name / "member/snap").mkdir(parents=True)
+        (home.path / name / "member/snap/db").write_bytes(content)
+    before = home.files()
+    assert home.run("salvage no-meta -o rescued.db")["codes"] == ["replay-would-lose-data"]
+    assert home.run("salvage no-auth -o open.db --accept-loss")["codes"] == ["rescue-auth-unknown"]
+    assert home.run("salvage zeros -o none.db --rescue")["codes"] == ["nothing-to-rescue"]
+    assert home.run("salvage no-meta -o none.db --rescue --to-revision 5")["exit"] == 4
+    predicted = home.run("inspect no-meta")["rescue"]
+    assert home.files() == before
+    found = home.run("salvage no-meta -o rescued.db --accept-loss")
+    assert found["rescue"].items() <= predicted.items()
+    assert (found["keys"], found["rescue"]["auth"]) == (len(home.keys), "on")
+    assert home.run("salvage no-auth -o open.db --accept-loss --accept-no-auth")["rescue"]["auth"] == "unknown"
+
+
+def test_a_rescue_lists_its_uncertain_keys(home: Home) -> None:
+    pages = (home.path / "data/member/snap/db").read_bytes()
+    blocks = (pages[at : at + 4096] for at in range(0, len(pages), 4096))
+    (home.path / "hole.db").write_bytes(b"".join(bytes(4096) if b"value-1." in one else one for one in blocks))
+    found = home.run("salvage hole.db -o holed.db --accept-loss --accept-no-auth")
+    listing = Path(found["uncertain_file"])
+    assert listing.stat().st_mode & 0o777 == 0o600
+    assert listing.read_text().count("\n/registry/") == found["rescue"]["listed"]
+    assert "# Records may be missing from revision" in listing.read_text()
+    assert "value-" not in listing.read_text()
+
+
+def test_verify_points_to_inspect(home: Home) -> None:
+    assert f"requorum inspect {home.path}/data" in home.run("verify data")["message"]
+
+
+def test_a_stale_root_page_does_not_pass_for_the_whole_database(home: Home) -> None:
+    with Cluster.of(home.etcd, home.path / "wide", 1) as cluster:
+        client = cluster.members[0].client()
+        for n in range(80):
+            client.call("kv/put", key=b64(b"%d" % n), value=b64(bytes(500)))
+        etcdctl(cluster.members[0], "snapshot", "save", f"{home.path}/wide.db")
+    pages = (home.path / "wide.db").read_bytes()[:-32]
+    (home.path / "stale.db").write_bytes(damage("stale-root", pages, random.Random(0)))
+    assert home.run("salvage stale.db -o whole.db --accept-loss --accept-no-auth")["keys"] == 80
+
+
+def test_a_key_cannot_forge_a_line_of_the_uncertain_keys() -> None:
+    fake = SimpleNamespace(uncertain_keys=[UncertainKey(b"#a\t\n\x1b\xff", 7, "old")], missing=())
+    assert list(list_uncertain(fake))[1:] == [rb"\x23a\t\n\x1b\xff" + b"\t7\told\n"]

@@ -294,3 +294,21 @@ def test_no_replay_crosses_a_bump(etcds: list[Etcd], tmp_path: Path) -> None:
     hosts = FakeHosts(tmp_path, version=etcds[-1].version)
     assert hosts.choose().revision == before.revision + BUMP + 1
     assert hosts.refusal(None, before).code == "wal-other-history"
+
+
+def test_a_rescue_is_preferred_to_older_intact_data(recorded: list[Recorded], tmp_path: Path) -> None:
+    [(one, hosts)] = copies(recorded[-1:], tmp_path)
+    (hosts.root / DB).write_bytes(bytes(8192) + (hosts.root / DB).read_bytes()[8192:])
+    assert hosts.choose().rescue is None  # the WAL alone has everything
+    spoil(hosts.root / WAL, MARKS[1])
+    found = hosts.choose()
+    assert found.rescue
+    assert found.revision == one.states[-1][0]
+    assert found.alternative.endswith(f"--to-revision {one.states[1][0]} --accept-loss")
+    (hosts.root / WAL).unlink()
+    shutil.copy(one.snapshot.local_path, hosts.root / "backup")
+    found = hosts.choose()
+    assert (found.revision, found.may_lose) == (one.states[-1][0], True)
+    assert found.alternative.endswith("nightly.db --accept-loss")
+    os.truncate(hosts.root / DB, 0)
+    assert hosts.refusal().code == "nothing-to-replay"

@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Literal, get_args
 
+from requorum.rescued import Rescued
+
 Phase = Literal["precondition", "action", "postcondition"]
 StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
@@ -144,6 +146,7 @@ class SnapshotGiven:
     """For a replay, the requested revision or `latest`. It is made from `base` and `wal`, of which one may be empty."""
     base: str = ""
     wal: str = ""
+    rescue: Rescued | None = None
 
 
 @dataclass(frozen=True)

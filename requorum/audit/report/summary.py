@@ -102,5 +102,6 @@ def summarize(report: Report) -> dict[str, object]:
         "point_of_no_return_at": recovery.no_return.at,
         "restore": Restored.of(report.snapshot) if report.snapshot and report.is_restore else None,
         "replay": _replay(report.snapshot) if report.snapshot and report.is_restore else None,
+        "rescue": report.snapshot.rescue if report.snapshot else None,
         "revision_bump": ended.bump if ended else None,
     }

@@ -34,12 +34,13 @@ from requorum.diagnosis.wording import (
     rerun_with,
     resume_command,
 )
-from requorum.etcd.snapshot import Snapshot, upload_path
+from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
+from requorum.rescued import AUTH_UNKNOWN
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
 
@@ -104,7 +105,13 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> Decision:
         *(() if snapshot.replayed else (f"The snapshot {snapshot.label} is at revision {snapshot.revision}.",)),
         *(f"{name}: {_describe_host(facts)}" for name, facts in hosts.survey.items()),
     )
-    return _weigh_losses(Decision(proof, (), restore, names, (), coordinator), hosts, hosts.reached, snapshot)
+    decision = _weigh_losses(Decision(proof, (), restore, names, (), coordinator), hosts, hosts.reached, snapshot)
+    rescued = snapshot.replayed.rescued if snapshot.replayed else None
+    if rescued and rescued.auth == "unknown" and not inventory.decisions.accept_no_auth:
+        accept = Decisions(accept_no_auth=True)
+        remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
+        return Decision(proof, (*decision.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept)))
+    return decision
 
 
 def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot | None) -> Decision:
@@ -198,12 +205,17 @@ def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:
     headline = (
         f"The cluster can be rebuilt at revision {snapshot.revision} from {snapshot.label}, but that may lose data."
     )
-    summary = lines(headline, *losses)
+    rescued = snapshot.replayed.rescued if snapshot.replayed else None
+    summary = lines(headline, *(rescued.describe() if rescued else ()), *losses)
     remedy = f"To accept that, {rerun_with(accept)}. The present data is moved aside and kept."
     if snapshot.replayed and not snapshot.replayed.to_revision:
         better = "If you have newer data elsewhere, put those files back, or restore the cluster from a snapshot."
         remedy = lines(remedy, better)
-    return Problem("replay-would-lose-data", "", summary, remedy, accept)
+    if snapshot.replayed and snapshot.replayed.to_revision == RESCUE:
+        remedy = lines(
+            remedy, "While etcd runs, each write may overwrite lost keys. Stop it if you need time to decide."
+        )
+    return Problem("replay-would-lose-data", "", summary, lines(remedy, snapshot.alternative), accept)
 
 
 def _describe_host(facts: HostFacts | UnreachableHost) -> str:
@@ -229,7 +241,7 @@ def other_request_problem(cluster: RestoredCluster) -> Problem:
     restore = cluster.restore
     summary = (
         f"The restore of {restore.source} at revision {restore.revision} is unfinished. "
-        "It was begun with another snapshot or another value of `--to-revision`."
+        "It was begun with another choice of `--restore`, `--to-revision` or `--rescue`."
     )
     return Problem("restore-other-snapshot", "", summary, _how_to_finish(cluster))
 

@@ -15,9 +15,14 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import command, lines, salvage_command
 from requorum.etcd.snapshot import LATEST
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import RESTORED_PATH
 from requorum.inventory import Inventory
 
 ONCE_RESOLVED = "Once the other problems are resolved, a recovery salvages what the damaged files contain."
+ALREADY_RESCUED = (
+    "The cluster already comes from a rescue, so it is not rebuilt again. "
+    f"If it has lost keys since then, remove {RESTORED_PATH} on every host and repeat the command."
+)
 _NO_USABLE_DATA = "no-usable-data"
 
 

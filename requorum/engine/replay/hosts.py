@@ -108,6 +108,7 @@ class _HostBases(Bases):
         self._inventory, self._remotes, self._hosts = inventory, remotes, hosts
         self._runs = runs
         self._has_asked_bucket = False
+        self._files: dict[Base, Path] = {}
 
     @cached_property
     def own(self) -> list[Base]:
@@ -144,7 +145,7 @@ class _HostBases(Bases):
         ]
 
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
-        return self._fetch_own(base, base.owner, copy) if base.owner else self._fetch_copy(base, copy)
+        return read_copy(self._own_file(base), base.source) if base.owner else self._fetch_copy(base, copy)
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         facts = next(one for one in self._hosts if one.name == member.name)
@@ -182,15 +183,19 @@ class _HostBases(Bases):
         # etcd writes to these files while it receives a snapshot or defragments, so they may be incomplete.
         return [one for one in found if not posixpath.basename(one.source).startswith(("tmp", "db.tmp"))]
 
-    def _fetch_own(self, base: Base, owner: Member, copy: ExitStack) -> Snapshot | str:
-        path = base.source.removeprefix(f"{owner.name}:")
-        try:
-            file = fetch_database(self._remotes[owner.name], path, copy.enter_context(temp_directory()))
-        except LocalDiskFullError:
-            raise
-        except (RemoteError, DataError) as error:
-            raise _unfetched(owner.name, path, str(error)) from None
-        return read_copy(file, base.source)
+    def _own_file(self, base: Base) -> Path:
+        if base not in self._files:
+            host = base.owner.name if base.owner else ""
+            path = base.source.removeprefix(f"{host}:")
+            try:
+                with ExitStack() as copy:
+                    self._files[base] = fetch_database(self._remotes[host], path, copy.enter_context(temp_directory()))
+                    self._cleanup.push(copy.pop_all())
+            except LocalDiskFullError:
+                raise
+            except (RemoteError, DataError) as error:
+                raise _unfetched(host, path, str(error)) from None
+        return self._files[base]
 
     def _fetch_copy(self, base: Base, copy: ExitStack) -> Snapshot | str:
         identities = self._inventory.backup.identities

@@ -17,11 +17,15 @@ from requorum.engine.replay.hosts import HostProvider
 from requorum.engine.replay.sandbox import replay
 from requorum.engine.run import Run
 from requorum.engine.snapshots.source import SnapshotSource
-from requorum.etcd.snapshot import Replayed, Snapshot, upload_path
+from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
-from requorum.remote import temp_directory
+from requorum.remote import LocalDiskFullError, temp_directory
+from requorum.remote.temp_dir import CONTROL_NODE_LABEL
+from requorum.rescued import UNCERTAIN_KEYS
+from requorum.salvage.last_resort import list_uncertain, summarize
+from requorum.salvage.rescue.result import Rescue
 from requorum.salvage.sandbox import OF_ONE_BASE
 from requorum.salvage.sources import Replay, Sources
 
@@ -53,7 +57,8 @@ class Replayer:
             self._reset(state)
             try:
                 sources = self._open_sources(given, without)
-                self._result = self._adopt(sources, sources.choose(asked.target), asked)
+                chosen = sources.rescue() if asked.to_revision == RESCUE else sources.choose(asked.target)
+                self._result = self._adopt(sources, chosen, asked)
             except SnapshotError as error:
                 self._result = error
         if isinstance(self._result, SnapshotError):
@@ -116,17 +121,35 @@ class Replayer:
 
     def _try_other_base(self, sources: Sources, failed: Replay, asked: Replayed, error: SnapshotError) -> None:
         try:
-            other = sources.choose_other(failed, asked.target, error)
+            self._result = self._adopt(sources, sources.choose_other(failed, asked.target, error), asked)
         except SnapshotError as refusal:
             self._result = refusal
         else:
-            self._result = self._adopt(sources, other, asked)
             self.carry_out()
 
     def _adopt(self, sources: Sources, chosen: Replay, asked: Replayed) -> Snapshot:
-        predicted = self._predict(chosen, asked, sources.highest_revision)
+        predicted = self._predict(sources.write_rescue(chosen), asked, sources.highest_revision)
+        if chosen.rescue:  # There is no other base to try, so the restore's own trial is enough.
+            return replace(predicted, uncertain_file=self._list_uncertain(chosen.rescue))
         self._pending = (sources, chosen, asked) if _needs_etcd(chosen) or not asked.restore else None
         return predicted
+
+    def _list_uncertain(self, rescue: Rescue) -> str:
+        path = self._run.folder / UNCERTAIN_KEYS
+        if not summarize(rescue).has_list:
+            return ""
+        try:
+            path.touch(mode=0o600)
+            with path.open("wb") as file:
+                file.writelines(list_uncertain(rescue))
+        except OSError as error:
+            raise LocalDiskFullError(
+                CONTROL_NODE_LABEL,
+                expected=f"room for {path}",
+                found=error.strerror or str(error),
+                advice="Free space there, or name another directory with `--reports`. Then repeat the command.",
+            ) from None
+        return str(path)
 
     def _reset(self, state: object) -> None:
         self.close()
@@ -143,15 +166,18 @@ class Replayer:
         run, base, losses = self._run, chosen.base, tuple(chosen.losses)
         data = run.reached[chosen.host].on_disk if chosen.host in run.reached else None
         members = base.member_ids if base else {member.id for member in (data.members if data else ())}
+        if chosen.rescue:
+            members = {member.id for member in chosen.rescue.members}
         # While clients write, the details of the loss change. A confirmation or a plan must stay valid all the same.
         is_summed_up = bool(losses) and asked.target is not None
         replayed = replace(
             asked,
             base=base.label if base else "",
-            wal=chosen.wal_label if _needs_etcd(chosen) else "",
+            wal=chosen.wal_label if _needs_etcd(chosen) or chosen.rescue else "",
             last_index=chosen.last_index,
             member_ids=tuple(sorted(members)),
             losses=chosen.loss_summary if is_summed_up else losses,
+            rescued=summarize(chosen.rescue) if chosen.rescue else None,
         )
         snapshot = replace(
             base or Snapshot("", 0, "", 0, 0),
@@ -165,6 +191,7 @@ class Replayer:
             patroni=_find_patroni(chosen),
             replayed=replayed,
             highest_revision=highest_revision,
+            alternative=chosen.alternative,
         )
         if not _needs_etcd(chosen):
             return snapshot

@@ -67,7 +67,9 @@ def conclude(inputs: Sequence[Inspection]) -> str:
     return "Every record is readable. A member's database has no checksum, so a changed value cannot be detected."
 
 
-def advise(inputs: Sequence[Inspection], comparison: Comparison, identities: Sequence[str]) -> tuple[str, list[str]]:
+def advise(
+    inputs: Sequence[Inspection], comparison: Comparison, identities: Sequence[str], *, can_rescue: bool = False
+) -> tuple[str, list[str]]:
     """Return what to do next, and the commands for it."""
 
     def salvage(group: Sequence[Inspection], *more: str) -> str:
@@ -85,8 +87,11 @@ def advise(inputs: Sequence[Inspection], comparison: Comparison, identities: Seq
         return "If an archive has several histories, unpack it first. " * is_packed + text, list(
             map(salvage, comparison.histories)
         )
+    if can_rescue:
+        flags = ["--rescue"] * any(one.may_have_lost_keys and one.damage for one in inputs)
+        return "Rescue the keys. Add any other members' data and backups that you have:", [salvage(inputs, *flags)]
     if all(one.database.damage and not any(part.needs_no_base for part in one.stretches) for one in inputs):
-        text = "A salvage needs an intact database. Add another member's data or an older snapshot:"
+        text = "Too little is readable for a salvage. Add another member's data or an older snapshot:"
         return text, [salvage(inputs, "OTHER_COPY")]
     if any(one.damage for one in inputs):
         return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage(inputs)]

@@ -13,13 +13,15 @@ from requorum.diagnosis.restore.rules import check_before_replay
 from requorum.diagnosis.restore.salvage import describe_repeat, may_have_data_elsewhere, needs_salvage
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.diagnosis.verdict.members import classify
-from requorum.etcd.snapshot import Replayed
+from requorum.etcd.snapshot import RESCUE, Replayed
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.facts import marker
 from requorum.facts.host import HostFacts
+from requorum.inventory.decisions import with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
 from requorum.procedures.registry import Procedures
+from requorum.rescued import Rescued
 from tests.unit.builders import emptied, inventory, name, stopped, survey, unreachable
 from tests.unit.plugin.output.test_restore import EMPTIED, HEALTHY, restoring
 
@@ -90,3 +92,19 @@ def test_advice_for_another_revision_drops_the_accepted_loss() -> None:
 def test_a_repeated_request_says_that_later_writes_stay() -> None:
     assert "from revision 61 to 62, and those writes are not undone" in describe_repeat(61, 62)
     assert "not undone" not in describe_repeat(61, 61)
+
+
+def test_a_rescue_turns_authentication_off_only_by_its_own_decision(tmp_path: Path) -> None:
+    rescued = replace(TORN, rescued=Rescued(1100, 90, 10, 12, ((3, 5),), 1, auth="unknown"))
+    [problem] = restoring(tmp_path, chosen=inventory(accept_loss=True), replayed=rescued).current_diagnosis.problems
+    assert (problem.code, str(problem.decisions)) == ("rescue-auth-unknown", "--accept-no-auth")
+    run = restoring(tmp_path, chosen=with_decisions(inventory(accept_loss=True), problem.decisions), replayed=rescued)
+    text = flatten(confirmation_text(run))
+    assert "1,100 from intact pages, 90 from the WAL, 10 uncertain. Revisions that may be missing: 3 to 5." in text
+    assert "turned OFF" in text
+    assert marker.parse(run.marker.text()) == run.marker
+
+
+def test_an_earlier_salvage_does_not_count_as_a_rescue() -> None:
+    assert not Replayed(RESCUE).is_same_request(WHOLE)
+    assert Replayed(RESCUE).is_same_request(replace(WHOLE, rescued=Rescued()))
