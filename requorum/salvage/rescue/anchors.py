@@ -28,6 +28,8 @@ class Outline:
         self.writes: list[int] = []
         """The indexes of the entries that may make a revision."""
         self.first_put = 0
+        self._plain_puts: list[int] = []
+        self._kept: set[bytes] = set()  # the keys that are put without a value
         self.rules: list[tuple[int, Auth | SetAlarm]] = []
         """The entries that change which writes etcd refuses."""
         with progress.task("Decode the WAL", total=len(stretch), unit="entries") as task:
@@ -41,7 +43,12 @@ class Outline:
             self.rules.append((index, request))
         elif isinstance(request, Put | Delete | Txn | Revoke):
             self.writes.append(index)
+        if isinstance(request, Put) and not (request.lease or request.keeps_value or request.keeps_lease):
+            self._plain_puts.append(index)
         for put in puts_of(request):
+            if put.keeps_value:
+                self._kept.add(put.key)
+                continue
             mark = fingerprint(put.key, zlib.crc32(put.value))
             self.puts[mark] = index if self.puts.get(mark, index) == index else 0
             self.first_put = self.first_put or index
@@ -50,9 +57,17 @@ class Outline:
         """Return the most revisions that the entries from one index up to but excluding another can make."""
         return bisect_left(self.writes, end) - bisect_left(self.writes, first)
 
-    def has_any(self, records: list[bytes]) -> bool:
-        """Return whether an entry puts what one of these records has."""
-        return any(fingerprint(one.key, one.crc) in self.puts for one in map(unpack, reversed(records)))
+    def count_matches(self, records: Iterable[bytes]) -> int:
+        """Return how many of these records have what an entry puts."""
+        return sum(fingerprint(one.key, one.crc) in self.puts for one in map(unpack, records))
+
+    def is_contradicted(self, records: Iterable[bytes], anchors: dict[int, int], *, may_refuse: bool) -> bool:
+        """Return whether the anchors are coincidences, because no entry puts most of the records around them."""
+        earlier = 0 if may_refuse or self.rules else bisect_left(self._plain_puts, min(anchors))
+        first, last = min(anchors.values()) - earlier, max(anchors.values())
+        around = (one for one in map(unpack, records) if first <= one.revision <= last and one.key not in self._kept)
+        puts = (one for one in around if one.version and not one.condition)
+        return sum(1 if fingerprint(one.key, one.crc) in self.puts else -1 for one in puts) < 0
 
     def find_anchors(self, records: Iterable[bytes], *, may_jump: bool) -> dict[int, int]:
         """Return the revision of each anchor by its index, in order."""

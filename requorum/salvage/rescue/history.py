@@ -57,7 +57,10 @@ class History:
         tree, condition = self.trees[best.file], best.condition
         may_be_stale = best.is_loose or tree.is_stale
         is_disputed = any(one.content != best.content and (may_be_stale or not one.is_loose) for one in rivals)
-        if is_disputed or (may_be_stale and best.is_unchecked and len(rivals) == 1):
+        # Lost writes hit recent pages. In any other, only a page in the middle of a value escapes every check.
+        has_middle = (best.offset + best.size) // tree.page_size - best.offset // tree.page_size > 1
+        is_exposed = (best.overflows and best.revision > tree.compacted) or (has_middle and tree.is_stale)
+        if is_disputed or (may_be_stale and is_exposed and len(rivals) == 1):
             condition = max(condition, SUSPECT)
         holders = [self.trees[one.file] for one in copies if not one.is_loose]
         kept_at = max((one.compacted for one in holders if not one.is_stale), default=-1)

@@ -33,6 +33,8 @@ class Version:
     """`created` and `version` depend on no guess."""
     slack: int = 0
     """By how much `revision` may be wrong."""
+    play: int = 0
+    """By how much it is likely to be wrong, because of guesses that had no record to go by."""
     after: int = 0
     """A revision that certainly precedes it."""
     doubted_at: int = 0

@@ -163,10 +163,10 @@ class Pages:
                 condition = DAMAGED
         elif at != end or bool(key) != is_deletion or (key.endswith(b"\0") and _is_zeroed(data, (end - 1) // _SECTOR)):
             raise DataError("this is not a record")
-        crc, is_unchecked = zlib.crc32(data[at : at + size]), (at + size) // self.size - at // self.size > 1
+        crc, overflows = zlib.crc32(data[at : at + size]), (at + size) // self.size - at // self.size > 0
         return Record(
             revision, sub, condition, True, self._file, offset + at, size, crc,
-            not version, created, version, lease, is_unchecked, False, key,
+            not version, created, version, lease, overflows, False, key,
         )  # fmt: skip
 
     def _judge(self, data: bytes, start: int, size: int, wrong: set[int]) -> int:

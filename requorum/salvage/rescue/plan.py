@@ -103,7 +103,7 @@ def _choose_trees(trees: list[Tree], outlines: list[Outline], losses: list[str],
     """Return the newest member's database, followed by the others that are shown to have its history."""
     if not any(one.records or one.root.page for one in trees if not one.database.is_backup):
         raise DataError("no member's database has a readable page")
-    in_wal = {one for one in trees if len(trees) > 1 and any(outline.has_any(one.records) for outline in outlines)}
+    in_wal = {one for one in trees if len(trees) > 1 and any(_has_made(outline, one) for outline in outlines)}
     main, *others = sorted(trees, key=lambda one: (one.database.is_backup, one not in in_wal, -one.newest))
     used = [main]
     for tree in others:
@@ -118,6 +118,17 @@ def _choose_trees(trees: list[Tree], outlines: list[Outline], losses: list[str],
             sentence = f"{tree.database.label} {relation} {main.database.label}, and is not used."
             (notes if tree.database.is_backup else losses).append(sentence)
     return used
+
+
+def _has_made(outline: Outline, tree: Tree) -> bool:
+    """Return whether a stretch is shown to have written some of a database."""
+    anchors = outline.find_anchors(tree.records, may_jump=bool(tree.fork))
+    return bool(anchors) and not outline.is_contradicted(tree.records, anchors, may_refuse=_may_refuse(tree))
+
+
+def _may_refuse(tree: Tree) -> bool:
+    buckets = tree.root.buckets
+    return bool(tree.root.damaged or buckets[b"alarm"]) or buckets[b"auth"].get(b"authEnabled") == b"\1"
 
 
 def _place(
@@ -137,7 +148,11 @@ def _place(
             known[applied + 1] = tree.revision
         is_member = not tree.root.member_ids or not stretch.node_ids.isdisjoint(tree.root.member_ids)
         should_match = has_root and tree.revision and not tree.is_stale and 0 < outline.first_put <= applied
-        if not anchors and (should_match or not is_member) and not outline.has_any(history.records):
+        if anchors:
+            is_foreign = outline.is_contradicted(history.records, anchors, may_refuse=_may_refuse(tree))
+        else:
+            is_foreign = bool(should_match or not is_member) and not outline.count_matches(history.records)
+        if is_foreign:
             losses.append(f"The WAL {stretch.label} does not match the database, and is not used.")
         elif anchors or known or (stretch.last >= applied and (applied or has_earlier or outline is outlines[-1])):
             has_earlier = True

@@ -36,8 +36,8 @@ class Record(NamedTuple):
     created: int
     version: int
     lease: int
-    is_unchecked: bool
-    """The value fills a whole overflow page, which could be stale without a sign."""
+    overflows: bool
+    """The value continues on an overflow page, which could be stale without a sign."""
     is_compacted: bool
     """Another page shows that a compaction has removed it, so its key was changed or deleted later."""
     key: bytes

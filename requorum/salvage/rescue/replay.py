@@ -27,6 +27,8 @@ from requorum.salvage.rescue.records import Ranges, Record
 
 _MOD_REVISION, _EQUAL = 2, 0
 _MAX_OUTCOMES = 64
+_RECENT = 1000
+"""How many of the last writes a comparison can give their revisions."""
 
 
 class Replay:
@@ -44,6 +46,9 @@ class Replay:
         self._drift = self._horizon = self._start = 0
         self._has_holes = False
         self._is_sure = True  # of the entry that is being applied
+        self._is_blind = False  # its outcome is guessed without any record to go by
+        self._compared: dict[bytes, int] = {}  # the revisions that it is taken to have found
+        self._play = 0  # the part of `slack` that is due to blind guesses
         self._window: list[Version] = []  # what was written since the revision was last known
         self._unsettled: set[bytes] = set()
 
@@ -57,6 +62,7 @@ class Replay:
         else:  # it begins somewhere after the last record
             self.slack = stretch.first
             self.revision = self._start = max(self.revision, self._history.newest) + 1
+        self._play = self.slack
         first = self._start if self.slack else self.revision
         self.keys.load(self._start)
         self._horizon = Ranges([*self._history.recorded, *self.replayed]).last_absent(first)
@@ -86,12 +92,13 @@ class Replay:
             if not is_anchor and revision < self.revision:  # the tree's last leaf is stale
                 return
         for one in self._window:
+            one.play = one.slack if error else 0
             if not error and one.drift == self._drift and one.slack == 1:
                 one.slack = 0
             elif one.slack == self.slack and error <= self.slack:  # no guess lies between it and the known revision
                 one.revision, one.slack = max(2, one.revision + self._drift - one.drift + revision - self.revision), 0
                 one.created = one.revision if one.version == 1 else one.created
-        self.revision, self.slack, self._window = revision, 0, []
+        self.revision, self.slack, self._play, self._window = revision, 0, 0, []
         self.keys.load(revision)
         if revision >= self._history.compacted:
             self._settle()
@@ -146,7 +153,7 @@ class Replay:
         is_admitted = self._state.admit(entry, request, self._keys_of)
         if not isinstance(request, Put | Delete | Txn | Revoke) or (is_admitted is False and not is_anchor):
             return
-        self._is_sure = bool(is_admitted)
+        self._is_sure, self._is_blind, self._compared = bool(is_admitted), False, {}
         records = [] if self.slack else self._history.at(self.revision + 1)
         if isinstance(request, Revoke):
             unknown = [one.key for one in records if one.is_deletion and not self._look_up(one.key).is_sure]
@@ -171,6 +178,7 @@ class Replay:
         if is_anchor:
             self._state.note_accepted(entry)
         self.slack += not is_count_sure
+        self._play += self._is_blind and not is_count_sure
         self.revision += counts
         if not self._is_sure:
             self._doubt([one for some in outcomes for one in some])
@@ -207,7 +215,7 @@ class Replay:
             self._is_sure &= self._knows_all_keys and all(one.is_sure for one in found)
             found = [one for one in found if one.version] or [Version()]
         elif (compare.target, compare.result) == (_MOD_REVISION, _EQUAL) and compare.number > 0:
-            return self._has_revision(found[0], compare.number)
+            return self._has_revision(compare.key, found[0], compare.number)
         return all(self._compare(compare, one) for one in found)
 
     def _compare(self, compare: Compare, found: Version) -> bool:
@@ -216,6 +224,7 @@ class Replay:
             not found.version or (found.source is not None if needs_value else is_exact or not compare.number)
         )
         self._is_sure &= is_known
+        self._is_blind |= not is_known and (needs_value or bool(compare.number or found.version) or self._has_holes)
         if not is_known and compare.result == _EQUAL and (needs_value or compare.number):
             return True  # a client compares with what it has just read
         if not found.version:
@@ -225,23 +234,37 @@ class Replay:
         value = self.keys.read_value(found.source) if needs_value and found.source else b""
         return evaluate(compare, Key(found.created, found.revision, found.version, found.lease), value)
 
-    def _has_revision(self, found: Version, revision: int) -> bool:
+    def _has_revision(self, key: bytes, found: Version, revision: int) -> bool:
         """Decide the comparison that guards Kubernetes' writes. A client has seen the key at that revision."""
-        shifted = revision + self._state.tree.shift
         if found.is_sure and not (found.version and found.slack):
-            return bool(found.version) and found.revision in (revision, shifted)
-        if revision <= found.after or revision > self.revision + self.slack:
-            self._is_sure &= found.is_sure
+            return bool(found.version) and found.revision in (revision, revision + self._state.tree.shift)
+        is_stored = isinstance(found.source, Record) and found.source.revision == found.revision
+        if revision <= found.after or revision > self.revision + self.slack or self._excludes(key, revision):
             return False
-        if abs(revision - found.revision) > found.slack:
-            self._is_sure &= found.is_sure
-            return not found.is_sure and (revision > found.revision or not isinstance(found.source, Record))
-        self._is_sure &= found.is_sure and not found.slack
-        if found.version and any(one is found for one in self._window[-1000:]):
-            error = revision - found.revision - (self._drift - found.drift)
+        self._is_sure = False
+        error = revision - found.revision
+        if error and (abs(error) > found.play or not found.version):
+            is_unseen = error > 0 if is_stored else bool(found.play) or error > found.slack
+            if found.is_sure or not is_unseen:
+                return False
+            self._is_blind = True
+        elif not found.version:
+            return False
+        elif found.play and any(one is found for one in self._window[-_RECENT:]):
+            error -= self._drift - found.drift
             self.revision, self._drift = max(1, self.revision + error), self._drift + error
-        found.revision, found.slack, found.drift = revision, 0, self._drift
+            self._play = max(0, self._play - found.play)
+            for one in self._window[-_RECENT:]:
+                if one is not found and one.slack == found.slack:  # no guess lies between the two
+                    one.revision, one.drift, one.play = max(2, one.revision + self._drift - one.drift), self._drift, 0
+            found.revision, found.drift, found.play = revision, self._drift, 0
+        self._compared[key] = revision
         return True
+
+    def _excludes(self, key: bytes, revision: int) -> bool:
+        """Return whether the pages show that a revision did not change a key."""
+        is_recorded = revision in self._history.recorded and not self._state.tree.fork
+        return is_recorded and all(one.key != key for one in self._history.at(revision))
 
     def _is_valid(self, operation: Operation, index: int) -> bool:
         if isinstance(operation, Range) and operation.revision > 0:
@@ -268,6 +291,7 @@ class Replay:
             return True, True
         may_have_more = (is_open or any(one.end for one in deletes)) and not self._knows_all_keys
         is_sure = all(one.is_sure for one in found) and not may_have_more
+        self._is_blind |= not is_sure and not any(one.version for one in found)
         return not is_sure, is_sure
 
     def _doubt(self, operations: list[Operation]) -> None:
@@ -300,7 +324,8 @@ class Replay:
 
     def _write(self, key: bytes, old: Version) -> Version:
         after = max(old.after, old.revision - old.slack) if self._is_sure else old.after
-        new = Version(self.revision, is_sure=self._is_sure, slack=self.slack, after=after, drift=self._drift)
+        new = Version(self.revision, is_sure=self._is_sure, slack=self.slack, drift=self._drift)
+        new.after, new.play = max(after, self._compared.get(key, 0)), self._play
         self._unsettled.add(key)
         if self.slack:
             self._window.append(new)
@@ -330,6 +355,8 @@ def _explains(operations: list[Operation], records: list[Record]) -> bool:
         if record.is_deletion:
             return record.key in deleted or any(record.key in one for one in ranges)
         put = puts.get(record.key)
-        return put is not None and bool(put.keeps_value or record.condition or zlib.crc32(put.value) == record.crc)
+        if put is None or put.keeps_value:
+            return put is not None
+        return len(put.value) == record.size if record.condition else zlib.crc32(put.value) == record.crc
 
     return all(map(is_written, records))

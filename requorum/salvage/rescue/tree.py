@@ -47,6 +47,7 @@ class Tree:
         self.database, self.file = database, file
         with database.path.open("rb") as opened:
             pages = Pages(opened.fileno(), file)
+            self.page_size = pages.size
             self.roots = find_roots(pages) or [Root()]
             self.compacted = max(one.compacted for one in self.roots) or _last_skipped(pages)
             self.root, walk = self._choose_root(pages)
