@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
+from requorum.etcd.storage.bolt_pages import HEADER, LEAF, page
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import encode, encode_field, parse
 from requorum.etcd.storage.wal.segment import CRC, crc32c, encode_record
@@ -15,6 +16,15 @@ from requorum.etcd.storage.wal.segment import CRC, crc32c, encode_record
 PAGE = 512
 _NUMBERS = (*range(24), *((1 << bits) - less for bits in (7, 16, 24, 31, 32, 40, 63) for less in (0, 1)), (1 << 64) - 1)
 _TEXTS = (b"", b"\0", b"\xff", b"-", b"null", b"1e999", b"[]", b"\\ud800", b"\x1b[2J", "²".encode(), b"[" * 1500)
+
+
+def encode_leaf(number: int, items: list[tuple[bytes, bytes]], flags: int = 0) -> bytes:
+    table = data = b""
+    for at, (key, value) in enumerate(items):
+        table += struct.pack("<IIII", flags, 16 * (len(items) - at) + len(data), len(key), len(value))
+        data += key + value
+    overflow = (HEADER.size + len(table + data) - 1) // PAGE
+    return HEADER.pack(number, LEAF, len(items), overflow) + table + data
 
 
 def repair_database(data: bytes) -> bytes:
@@ -94,8 +104,29 @@ class Mutator:
                 fields[at] = tag, rng.choice(_NUMBERS) if isinstance(value, int) else self.message(value)
         return b"".join(encode_field(*one) for one in sorted(fields, key=lambda one: one[0]))
 
+    def leaf(self, data: bytes) -> bytes:
+        """Change one record of a leaf, and write the leaf again with a correct item table."""
+        rng, leaves = self.rng, []
+        for number in range(2, len(data) // PAGE):
+            with suppress(DataError):
+                found = page(data[number * PAGE :], number)
+                if found.is_leaf and (items := [(key, value) for flags, key, value in found.items() if not flags]):
+                    leaves.append((number, items))
+        if not leaves:
+            return self.in_place(data)
+        number, items = rng.choice(leaves)
+        key, value = items.pop(rng.randrange(len(items)))
+        if (choice := rng.random()) < 0.3:  # the revision is in both the key and the value
+            revision = rng.choice(_NUMBERS)
+            items.append((revision.to_bytes(8, "big") + key[8:], encode(b"b", revision, revision, 1, b"moved")))
+        elif choice < 0.9:
+            items.append((key, self.message(value)))
+        new = encode_leaf(number, sorted(items))
+        new += bytes(-len(new) % PAGE)
+        return data[: number * PAGE] + new + data[number * PAGE + len(new) :]
+
     def database(self, data: bytes) -> bytes:
-        data = self.in_place(data)
+        data = self.leaf(data) if self.rng.random() < 0.25 else self.in_place(data)
         return repair_database(data) if self.rng.random() < 0.9 else data
 
     def member(self, data: bytes) -> bytes:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import struct
 
-from requorum.etcd.storage.bolt_pages import BRANCH, BUCKET, HEADER, LEAF, MAGIC, META, VERSION
+from requorum.etcd.storage.bolt_pages import BRANCH, BUCKET, HEADER, MAGIC, META, VERSION
 from requorum.etcd.storage.protobuf import encode
-from tests.fuzz.mutations import PAGE, repair_database
+from tests.fuzz.mutations import PAGE, encode_leaf, repair_database
 from tests.unit.etcd import request_writer as rw
 from tests.unit.etcd.wal_writer import Writer, snap_file
 
@@ -41,7 +41,10 @@ PENDING = [
     rw.revoke(LEASE),
     rw.alarm(1, 1),
     rw.v2("PUT", "/0/version"),
-    rw.request(1100, encode(b"root", b"secret")),
+    rw.request(1100, encode(b"user", b"", b"", b"aGFzaA==")),
+    rw.request(1200, encode(b"writer")),
+    rw.request(1104, encode(b"user", b"writer")),
+    rw.request(1201, encode(b"writer")),
     rw.request(1203, encode(b"reader", encode(0, b"a", b"z"))),
 ]
 INDEX = 1 + len(APPLIED)
@@ -88,7 +91,7 @@ def make_database(*, has_auth: bool = False) -> bytes:
         b"alarm": [(encode(7, 1), b"")] if has_auth else [],
         b"auth": [(b"authEnabled", bytes([has_auth])), (b"authRevision", struct.pack(">Q", 4))],
         b"authRoles": [(b"reader", encode(b"reader", encode(0, b"a", b"z")))],
-        b"authUsers": [(b"root", encode(b"root", b"hash", b"root"))],
+        b"authUsers": [(b"root", encode(b"root", b"$2a$04$" + b"." * 53, b"root"))],
         b"cluster": [(b"clusterVersion", b"3.5.0")],
         b"lease": [(struct.pack(">Q", LEASE), encode(LEASE, 60))],
         b"members": [(b"7", MEMBER)],
@@ -101,25 +104,18 @@ def make_database(*, has_auth: bool = False) -> bytes:
             (b"term", struct.pack(">Q", 2)),
         ],
     }
-    buckets = {name: bytes(16) + _leaf(0, items) for name, items in inline.items()} | {b"key": struct.pack("<QQ", 2, 0)}
+    buckets = {name: bytes(16) + encode_leaf(0, items) for name, items in inline.items()} | {
+        b"key": struct.pack("<QQ", 2, 0)
+    }
     branch = HEADER.pack(2, BRANCH, 2, 0) + struct.pack("<IIQIIQ", 32, 17, 3, 33, 17, 4) + RECORDS[0][0] + RECORDS[4][0]
     pages = [
         branch,
-        _leaf(3, RECORDS[:4]),
-        _leaf(4, RECORDS[4:]),
-        _leaf(6, RECORDS[:2]),
-        _leaf(7, sorted(buckets.items()), BUCKET),
+        encode_leaf(3, RECORDS[:4]),
+        encode_leaf(4, RECORDS[4:]),
+        encode_leaf(6, RECORDS[:2]),
+        encode_leaf(7, sorted(buckets.items()), BUCKET),
     ]
     body = b"".join(page + bytes(-len(page) % PAGE) for page in pages)
     meta = struct.pack("<IIIIQQqQ", MAGIC, VERSION, PAGE, 0, 7, 0, -1, 2 + len(body) // PAGE)
     head = b"".join((HEADER.pack(n, META, 0, 0) + meta + bytes([8 + n])).ljust(PAGE, b"\0") for n in (0, 1))
     return repair_database(head + body)
-
-
-def _leaf(number: int, items: list[tuple[bytes, bytes]], flags: int = 0) -> bytes:
-    table = data = b""
-    for at, (key, value) in enumerate(items):
-        table += struct.pack("<IIII", flags, 16 * (len(items) - at) + len(data), len(key), len(value))
-        data += key + value
-    overflow = (HEADER.size + len(table + data) - 1) // PAGE
-    return HEADER.pack(number, LEAF, len(items), overflow) + table + data

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import FileImage, SnapshotError, read_file
 from requorum.etcd.storage import ancestry, backend, raft_snapshot
 from requorum.etcd.storage.auth_store import read_auth_store
@@ -31,9 +32,12 @@ from requorum.etcd.storage.wal.remains import read_remains
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection import output
 from requorum.salvage.inspection.comparison import compare
+from requorum.salvage.inspection.database import inspect_database
 from requorum.salvage.inspection.member import inspect_input
+from requorum.salvage.rescue.plan import plan_rescue
+from requorum.salvage.rescue.result import Database
 from tests.fuzz import seeds
-from tests.fuzz.mutations import Mutator, split_member
+from tests.fuzz.mutations import PAGE, Mutator, split_member
 from tests.unit.etcd.request_writer import entries
 from tests.unit.etcd.wal_writer import FIRST
 
@@ -46,7 +50,7 @@ LATER = f"{1:016x}-{6:016x}.wal"
 
 @dataclass(frozen=True)
 class Target:
-    """`read` returns whether the input was accepted."""
+    """`read` returns whether the input was accepted as intact, which the first seed must be."""
 
     read: Callable[[bytes], bool]
     mutate: Callable[[Mutator, bytes], bytes]
@@ -169,6 +173,34 @@ def inspect_member(data: bytes) -> bool:
         return not found[0].damage
 
 
+def rescue_member(data: bytes) -> bool:
+    """A rescue that can be planned must be written, and must then have the keys and the revision that it announced."""
+    _, wal, snap = split_member(data)
+    stretches = read_remains("m0", [(FIRST, wal)]).stretches[::-1]
+    with _written(data) as (member, _):
+        names = ("db",) if snap else ("db", "copy")  # A rescue reads no Raft snapshot, so that field is a switch.
+        try:
+            rescue = plan_rescue([Database(name, member.given / name) for name in names], stretches, VERSION)
+        except DataError:
+            return False
+        rescue.write(member.given / "rescued")
+        store = SnapshotStore((member.given / "rescued").read_bytes())
+        with (member.given / "rescued").open("rb") as file:
+            damage = inspect_database(file, is_member=False).damage
+    assert not damage, damage
+    assert store.key_count == rescue.key_count
+    assert store.db.revision == rescue.revision
+    assert store.db.auth_enabled == (rescue.auth == "on")
+    return rescue.is_complete
+
+
+MEMBERS = [
+    encode(database, wal, snap)
+    for database in (DATABASE, AUTH_DATABASE, bytes(2 * PAGE) + DATABASE[2 * PAGE :], DATABASE[: 7 * PAGE])
+    for wal, snap in ((WAL, seeds.SNAP), (PURGED_WAL, seeds.SNAP), (PURGED_WAL, b""), (b"", seeds.SNAP))
+]
+"""Members that are intact, or lack their meta pages, their root page or some of their WAL."""
+
 TARGETS = {
     "bbolt": Target(read_database, Mutator.database, [DATABASE, AUTH_DATABASE]),
     "wal": Target(read_wal, Mutator.wal, [WAL, PURGED_WAL]),
@@ -176,7 +208,6 @@ TARGETS = {
     "protobuf": Target(
         read_message, Mutator.message, [*seeds.APPLIED, *seeds.PENDING, seeds.ADDITION, seeds.RECORDS[0][1]]
     ),
-    "inspect": Target(
-        inspect_member, Mutator.member, [encode(one, WAL, seeds.SNAP) for one in (DATABASE, AUTH_DATABASE)]
-    ),
+    "inspect": Target(inspect_member, Mutator.member, MEMBERS),
+    "rescue": Target(rescue_member, Mutator.member, MEMBERS),
 }
