@@ -33,7 +33,7 @@ APPLIED = [
 PENDING = [
     rw.txn(
         [rw.a_compare(b"b", 2, 0, 3), rw.a_compare(b"b", 3, 0, b"2", b"c")],
-        [rw.framed(2, rw.a_put(b"b", keeps_lease=True)), rw.framed(4, rw.a_txn([], [rw.look(3)]))],
+        [rw.framed(2, rw.a_put(b"b", keeps_lease=True)), rw.framed(4, rw.a_txn([], [rw.look(0)]))],
         [rw.framed(3, rw.a_deletion(b"a", b"\0"))],
     ),
     rw.put(b"/registry/pods/n/q", OBJECT),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import random
+import resource
 import signal
-import tracemalloc
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,22 +15,23 @@ import pytest
 from tests.fuzz.mutations import Mutator
 from tests.fuzz.targets import TARGETS
 
-ROUNDS = {"bbolt": 100, "wal": 80, "snap": 500, "protobuf": 150, "inspect": 40, "rescue": 40}
+ROUNDS = {"bbolt": 200, "wal": 150, "snap": 500, "protobuf": 400, "inspect": 80, "rescue": 100}
 
 
 @contextmanager
-def limited(cpu_seconds: float = 5, memory: int = 32 << 20) -> Iterator[None]:
+def limited(cpu_seconds: float = 5, memory: int = 128 << 20) -> Iterator[None]:
+    """Fail after some CPU time, and raise MemoryError if the process grows by more than `memory` bytes."""
     before = signal.signal(signal.SIGPROF, lambda *_: pytest.fail("The input takes too long."))
     signal.setitimer(signal.ITIMER_PROF, cpu_seconds)
-    tracemalloc.start()
+    used = int(Path("/proc/self/statm").read_text().split()[5]) * resource.getpagesize()
+    limits = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.setrlimit(resource.RLIMIT_DATA, (used + memory, limits[1]))
     try:
         yield
-        if tracemalloc.get_traced_memory()[1] > memory:
-            pytest.fail("The input takes too much memory.")
     finally:
+        resource.setrlimit(resource.RLIMIT_DATA, limits)
         signal.setitimer(signal.ITIMER_PROF, 0)
         signal.signal(signal.SIGPROF, before)
-        tracemalloc.stop()
 
 
 @pytest.mark.parametrize("name", TARGETS)
@@ -57,5 +58,5 @@ def test_mutations_are_read_or_refused(name: str, tmp_path: Path) -> None:
 def test_limits_stop_a_hang_and_a_large_allocation() -> None:
     with pytest.raises(pytest.fail.Exception, match="long"), limited(cpu_seconds=0.01):
         any(one < 0 for one in range(1 << 25))
-    with pytest.raises(pytest.fail.Exception, match="memory"), limited(memory=1000):
-        bytearray(10_000)
+    with pytest.raises(MemoryError), limited():
+        bytes(1 << 30)
