@@ -176,7 +176,7 @@ def _read_summary(one: Input) -> Db | None:
 def _read_conf_states(one: Input) -> list[raft_snapshot.ConfState]:
     """Return the membership in the newest intact Raft snapshot, if there is one."""
     for path in sorted(one.snap_dir.glob("*.snap"), reverse=True) if one.snap_dir else ():
-        with suppress(DataError, IndexError, OSError):
+        with suppress(DataError, OSError):
             content = path.read_bytes()
             return [raft_snapshot.read(path.name, len(content), content, content)]
     return []

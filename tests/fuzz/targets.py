@@ -34,6 +34,7 @@ from requorum.salvage.inspection import output
 from requorum.salvage.inspection.comparison import compare
 from requorum.salvage.inspection.database import inspect_database
 from requorum.salvage.inspection.member import inspect_input
+from requorum.salvage.inspection.prediction import predict_rescue
 from requorum.salvage.rescue.plan import plan_rescue
 from requorum.salvage.rescue.result import Database
 from tests.fuzz import seeds
@@ -168,6 +169,8 @@ def inspect_member(data: bytes) -> bool:
         output.advise(found, comparison, [])
         assert "\x1b" not in output.describe(found, comparison, [])
         json.dumps([output.conclude(found), *map(output.as_json, found)], allow_nan=False)
+        if found[0].damage:
+            json.dumps(predict_rescue(sources[:1], is_asked=found[0].may_have_lost_keys))
         with suppress(SnapshotError):
             read_file(sources[0].given / "db", "db")
         return not found[0].damage

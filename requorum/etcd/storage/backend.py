@@ -112,7 +112,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         compact_revision=compacted,
         members=tuple(_member(key, value) for key, value in items[b"members"].items()),
         removed=tuple(_member_id(key) for key in items[b"members_removed"]),
-        learners=_learners(meta.get(b"confState")),
+        learners=read_learners(meta.get(b"confState")),
         auth_enabled=auth is not None,
         alarms=tuple(_alarm(key) for key in items[b"alarm"]),
         size=reader.meta.pages * reader.meta.page_size,
@@ -239,7 +239,8 @@ def _member(key: bytes, value: bytes) -> DbMember:
         ) from None
 
 
-def _learners(conf_state: bytes | None) -> tuple[int, ...] | None:
+def read_learners(conf_state: bytes | None) -> tuple[int, ...] | None:
+    """Decode the learners in the stored `confState`, if there is one. Raises DataError."""
     if conf_state is None:
         return None
     try:

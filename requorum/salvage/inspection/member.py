@@ -181,7 +181,7 @@ def _check_startup(found: Inspection, log: Log, paths: dict[str, Path]) -> None:
             found.add_damage(f"The Raft snapshot {name} is {'corrupt' if content else 'empty'}.", "yes")
             continue
         intact.add(name)
-        with suppress(DataError, IndexError):
+        with suppress(DataError):
             state = raft_snapshot.read(name, len(content), content, content)
             found.raft = state if state.index <= log.commit else found.raft
     if found.database.size and not found.database.summary:

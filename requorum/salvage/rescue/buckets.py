@@ -11,7 +11,9 @@ from typing import TypeAlias
 from requorum.etcd.storage import bolt_pages as bolt
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.backend import _member as read_member
+from requorum.etcd.storage.backend import read_learners
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.patroni import json_object
 from requorum.etcd.storage.protobuf import parse
 from requorum.salvage.rescue.pages import MAX_REVISION, Pages
 
@@ -34,14 +36,19 @@ def _is_role(name: bytes, value: bytes) -> bool:
 
 
 def _is_mark(name: bytes, value: bytes) -> bool:
-    if name.endswith(b"CompactRev") or name in (b"consistent_index", b"term", b"authRevision"):
-        return len(value) in (8, 17) and int.from_bytes(value[:8], "big") < MAX_REVISION
+    is_revision = name.endswith(b"CompactRev")
+    if is_revision or name in (b"consistent_index", b"term", b"authRevision"):
+        return len(value) == (17 if is_revision else 8) and int.from_bytes(value[:8], "big") < MAX_REVISION
+    if name in (b"confState", b"downgrade"):
+        return bool(json_object(value)) and read_learners(value) is not None
+    if name in (b"clusterVersion", b"storageVersion"):
+        return bool(re.fullmatch(rb"\d\.\d{1,3}\.\d{1,3}", value))
     return value in (b"\0", b"\1") if name == b"authEnabled" else bool(_is_word(name))
 
 
 SHAPES: dict[bytes, Callable[[bytes, bytes], object]] = {
     b"alarm": lambda name, value: not value and parse(name).number(2),
-    b"auth": _is_mark,
+    b"auth": lambda name, value: name in (b"authEnabled", b"authRevision") and _is_mark(name, value),
     b"authRoles": _is_role,
     b"authUsers": _is_user,
     b"cluster": _is_mark,
