@@ -11,7 +11,18 @@ from collections.abc import Iterable, Iterator
 
 from requorum import progress
 from requorum.etcd.storage.ancestry import is_bumped
-from requorum.etcd.storage.requests import Auth, Delete, Operation, Put, Request, Revoke, SetAlarm, Txn, read_request
+from requorum.etcd.storage.requests import (
+    Auth,
+    Delete,
+    Grant,
+    Operation,
+    Put,
+    Request,
+    Revoke,
+    SetAlarm,
+    Txn,
+    read_request,
+)
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.salvage.rescue.records import fingerprint, unpack
 
@@ -28,6 +39,7 @@ class Outline:
         self.writes: list[int] = []
         """The indexes of the entries that may make a revision."""
         self.first_put = 0
+        self.granted: set[int] = set()
         self._plain_puts: list[int] = []
         self._kept: set[bytes] = set()  # the keys that are put without a value
         self.rules: list[tuple[int, Auth | SetAlarm]] = []
@@ -41,6 +53,8 @@ class Outline:
     def _add(self, index: int, request: Request) -> None:
         if isinstance(request, SetAlarm) or (isinstance(request, Auth) and not request.what.endswith(_AUTH_READS)):
             self.rules.append((index, request))
+        elif isinstance(request, Grant):
+            self.granted.add(request.lease)
         elif isinstance(request, Put | Delete | Txn | Revoke):
             self.writes.append(index)
         if isinstance(request, Put) and not (request.lease or request.keeps_value or request.keeps_lease):

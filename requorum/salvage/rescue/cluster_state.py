@@ -60,6 +60,7 @@ class ClusterState:
         self._gate = Gate(self._probe, users if is_on else None, etcd, users)
         self._alarms = {(one.number(1), one.number(2)) for one in map(parse, self.buckets[b"alarm"])}
         self._leases: dict[int, bool] = {}
+        self._granted = {lease for one in outlines for lease in one.granted}
         rules = [rule for one in outlines for rule in one.rules if rule[0] <= self.applied]
         switches = [(at, one.enables) for at, one in rules if isinstance(one, Auth) and one.what.startswith("auth ")]
         # The root has only the outcome of these entries, so the rules for the writes before them are unknown.
@@ -113,8 +114,9 @@ class ClusterState:
         if lease in self._leases:
             return self._leases[lease]
         if _lease_name(lease) in self.buckets[b"lease"]:
-            return True
-        return False if index > self.applied and b"lease" not in self.damaged and not self.tree.is_stale else None
+            return index > self.applied or lease not in self._granted or None
+        is_reliable = b"lease" not in self.damaged and not (self.applied and self.tree.is_stale)
+        return False if index > self.applied and is_reliable else None
 
     def is_revoked(self, lease: int, revision: int) -> bool:
         """Return whether a lease that existed at a revision is known to have ended."""

@@ -31,6 +31,8 @@ class Version:
     """Its existence and value depend on no guess."""
     is_counted: bool = True
     """`created` and `version` depend on no guess."""
+    is_disputed: bool = False
+    """The pages say otherwise."""
     slack: int = 0
     """By how much `revision` may be wrong."""
     play: int = 0

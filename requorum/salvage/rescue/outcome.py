@@ -30,6 +30,7 @@ BEFORE_GAP = "intact, but a missing revision may have changed or deleted it"
 SUSPECT_VALUE = "its value is on a page that may be stale or zeroed"
 OLDER_VALUE = "its last value is damaged, so it has an earlier one"
 GUESSED = "the outcome of a request in the WAL is unknown"
+DISPUTED = "the WAL and the pages disagree; the WAL was followed"
 AFTER_FORK = "written after etcd had lost keys"
 LOST_VALUE = "missing: its value is damaged"
 LOST_CHANGE = "missing: it was deleted, or its last value is lost"
@@ -44,6 +45,7 @@ class Outcome:
         self._keys.load(self.revision)
         known = Ranges([*history.covered, *replay.replayed])
         self.missing = tuple(known.gaps(2, self.revision))
+        self._has_wal = bool(replay.replayed)
         self._last_missing = self.missing[-1][1] if self.missing else 0
         self._horizon = Ranges([*history.recorded, *replay.replayed]).last_absent(self.revision)
         self.from_pages = self.from_wal = self.estimated = self.new_leases = 0
@@ -79,6 +81,8 @@ class Outcome:
                 self.uncertain.append(UncertainKey(record.key, 0, LOST_CHANGE))
                 return
             reason = reason or (OUTSIDE_TREE if record.is_loose else BEFORE_GAP)
+        if 0 < tree.revision < record.revision and not self._has_wal:  # etcd may have written to the tree since
+            reason = reason or OUTSIDE_TREE
         self._records.append(packed)
         self.from_pages += self._keep(record.key, record, reason)
 
@@ -88,8 +92,8 @@ class Outcome:
 
     def _add_version(self, key: bytes, one: Version) -> None:
         if not one.version:
-            if not one.is_sure:
-                self.uncertain.append(UncertainKey(key, 0, GUESSED))
+            if not one.is_sure or one.is_disputed:
+                self.uncertain.append(UncertainKey(key, 0, DISPUTED if one.is_disputed else GUESSED))
         elif one.source is None:
             self._add_earlier(key)
         elif isinstance(one.source, Record) and one.source.is_compacted and one.source.revision == one.revision:
@@ -99,7 +103,7 @@ class Outcome:
             if isinstance(one.source, Record) and one.source.condition:
                 reason = SUSPECT_VALUE
             self._versions.append((key, one))
-            self.from_wal += self._keep(key, one, reason)
+            self.from_wal += self._keep(key, one, DISPUTED if one.is_disputed else reason)
             self.estimated += bool(one.slack) or not one.is_counted
 
     def _add_earlier(self, key: bytes) -> None:
@@ -112,7 +116,7 @@ class Outcome:
 
     def _keep(self, key: bytes, one: Record | Version, reason: str) -> bool:
         """Make sure that a key has its lease, and list it if there is a reason. Return whether it is certain."""
-        if one.lease and not self._state.has_lease(one.lease, 0):
+        if one.lease and not self._state.has_lease(one.lease, self._state.applied + 1):
             self._state.grant(one.lease, LEASE_SECONDS)
             self.new_leases += 1
         if reason:

@@ -183,7 +183,7 @@ class Pages:
                     at = sector * _SECTOR
                     return DAMAGED if data[at - 1] and min(end - at, at - start) >= _TELLING else SUSPECT
         # A stale last page may have less content than the lost one, and its padding then ends the value.
-        return SUSPECT if start // self.size < (end - 1) // self.size and not any(data[end - 2 : end + 17]) else SOUND
+        return SUSPECT if start // self.size < (end - 1) // self.size and not any(data[end - 4 : end + 17]) else SOUND
 
 
 def _is_zeroed(data: bytes, sector: int) -> bool:

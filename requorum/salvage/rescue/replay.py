@@ -125,7 +125,7 @@ class Replay:
                 if new.version and is_covered and not (new.is_sure or is_current):
                     self.keys.written[key] = Version.of(record, is_sure=False)
             if is_disproved and new.is_sure:
-                self.has_contradiction = True
+                self.has_contradiction = new.is_disputed = True
             elif is_disproved:
                 del self.keys.written[key]
         self._unsettled = set()
@@ -135,14 +135,16 @@ class Replay:
             return found
         is_past_compaction = self.revision - self.slack >= self._history.compacted
         record = self.keys.record_of(key)
+        if record and self.slack and self.revision - self.slack < record.revision <= self._start:
+            return Version.of(record, is_sure=False)  # a later entry may have made that record
         if record is None or (is_past_compaction and (record.is_compacted or record.is_deletion)):
             return Version(is_sure=self._knows_all_keys or bool(record and record.revision >= self._horizon))
-        is_sure = self._history.current_at(record) >= self._horizon
-        is_ahead = self.slack and self.revision - self.slack < record.revision <= self._start
-        return Version.of(record, is_sure=is_sure and not is_ahead)
+        return Version.of(record, is_sure=self._history.current_at(record) >= self._horizon)
 
     @property
     def _knows_all_keys(self) -> bool:
+        if self.revision - self.slack < self._start:
+            return False
         return self._horizon <= 1 or (not self._has_holes and self.revision - self.slack >= self._history.compacted)
 
     def _keys_of(self, lease: int) -> list[bytes]:
@@ -160,7 +162,8 @@ class Replay:
             chosen: list[Operation] = [Delete(key, b"") for key in self._keys_of(request.lease)]
             outcomes = [[*chosen, *(Delete(key, b"") for key in unknown)]]
             self._state.revoke(request.lease)
-            self.keys.leased.pop(request.lease, None)
+            if self.revision - self.slack >= self._start:
+                self.keys.leased.pop(request.lease, None)
         else:
             chosen = list(self._choose(as_replayed(request, self._etcd) if isinstance(request, Txn) else request))
             chosen = chosen if all(self._is_valid(one, entry.index) for one in chosen) else []
@@ -187,7 +190,7 @@ class Replay:
             if isinstance(one, Put):
                 self._put(one, entry.index, numbers[id(one)])
             elif isinstance(one, Delete):
-                self._delete(one)
+                self._delete(one, by_lease=isinstance(request, Revoke))
         if counts and records:
             self._adopt(records)
 
@@ -196,7 +199,7 @@ class Replay:
         self.keys.load(self.revision)
         for record in records:
             new = self.keys.written.pop(record.key, None)
-            if new and new.version and (record.condition or record.is_compacted or record.crc != new.crc):
+            if new and new.source and new.is_sure and (record.condition or record.is_compacted):
                 new.created, new.version, new.is_counted = record.created, record.version, True
                 self.keys.written[record.key] = new
             if not record.is_compacted:
@@ -316,11 +319,12 @@ class Replay:
         new.is_sure &= old.is_sure or not (put.keeps_value or put.keeps_lease)
         self.keys.write(put.key, new)
 
-    def _delete(self, delete: Delete) -> None:
+    def _delete(self, delete: Delete, *, by_lease: bool) -> None:
         for key in self.keys.between(delete.key, delete.end):
             old = self._look_up(key)
             if old.version or not old.is_sure:
-                self.keys.write(key, self._write(key, old))
+                self.keys.write(key, new := self._write(key, old))
+                new.is_sure &= old.is_sure or not by_lease
 
     def _write(self, key: bytes, old: Version) -> Version:
         after = max(old.after, old.revision - old.slack) if self._is_sure else old.after

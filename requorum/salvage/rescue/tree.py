@@ -32,6 +32,8 @@ class _Walk:
     first: int = 0
     last: int = 0
     """The tree's first and last position; 0 if that is unknown."""
+    promised: int = 0
+    """The last position that a branch names."""
     is_whole: bool = True
     is_stale: bool = False
 
@@ -57,6 +59,8 @@ class Tree:
         for number in walk.leaves:
             leaf = pages.leaves[number]
             leaf.records = tuple(unpack(one)._replace(is_loose=False).pack() for one in leaf.records)
+        self.records: list[bytes] = []
+        self._spans: list[tuple[int, int]] = []
         self.fork = self.shift = 0
         """etcd has used the revisions from `fork` on twice. The later records are renumbered by `shift`."""
         self._collect(pages)
@@ -67,6 +71,8 @@ class Tree:
         """The revision that the tree has reached; 0 if its end is unreadable."""
         self.revision = max(self.revision, self.root.compacted) if walk.last else 0
         self.newest = max(self.compacted, unpack(self.records[-1]).revision if self.records else 0)
+        if self.newest < walk.promised >> SUB_BITS <= self.newest + self.root.applied:  # an entry adds at most one
+            self.newest = walk.promised >> SUB_BITS
         self.first = walk.first if walk.first >> SUB_BITS <= max(2, self.compacted + 1) else 0
         """The position before which the tree claims to have no record."""
         self.is_stale = walk.is_stale or self.first != walk.first or 0 < self.revision < self.newest or bool(fork)
@@ -85,7 +91,9 @@ class Tree:
         """No key has a later record up to this revision than the last one in the tree."""
         is_named = pages.meta is not None and pages.has_both_metas and pages.meta.root == self.root.page
         is_found = not pages.has_both_metas and walk.is_whole
-        self.has_last_root = (is_named or is_found) and not self.is_stale
+        self.has_last_root = (is_named or is_found) and (
+            not self.is_stale or all(one.applied <= self.root.applied for one in self.roots)
+        )
 
     def has_removed(self, record: Record, copies: int) -> bool:
         """Return whether a page shows that a record is gone, of which this file has so many copies."""
@@ -149,6 +157,7 @@ class Tree:
         leaf, children = pages.leaves.get(number), pages.branches.get(number)
         if children and low in (0, children[0][0]) and children[-1][0] < high and depth < _MAX_DEPTH:
             walk.seen.add(number)
+            walk.promised = max(walk.promised, children[-1][0])
             walk.first = walk.first or children[0][0]
             for (first, child), (following, _) in pairwise([*children, (high, 0)]):
                 self._walk(pages, walk, child, first, following, depth + 1)
@@ -191,7 +200,16 @@ class Tree:
                 sound = [one for one in others if not one.condition and one.content != first.content]
                 if not first.is_loose and any(one.content[:-1] != first.content[:-1] for one in sound):
                     found.append(first.position)
-        return found[0] >> SUB_BITS if len(found) > 1 or found == [last] else 0
+        if not (last and self.records and last < unpack(self.records[-1]).position):
+            return found[0] >> SUB_BITS if len(found) > 1 or found == [last] else 0  # one may be a flipped bit
+        # The rival records may have been overwritten. A key that the tree creates although it existed shows a fork too.
+        created: dict[bytes, Record] = {}
+        for one in map(unpack, self.records):
+            if not one.is_loose and one.version == 1 and one.revision > self.compacted:
+                created[one.key] = one
+            elif (new := created.get(one.key)) and 0 < one.created < new.revision:
+                found.append(new.position)
+        return min(found, default=0) >> SUB_BITS
 
     def _renumber(self, pages: Pages, fork: int, room: int) -> None:
         """Move the records that etcd wrote after it had lost keys behind all others."""
