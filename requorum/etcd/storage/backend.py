@@ -110,7 +110,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         term=_number(meta, b"term"),
         revision=max(1, compacted, *(revision_of(key)[0] for key in newest)),
         compact_revision=compacted,
-        members=tuple(_member(key, value) for key, value in items[b"members"].items()),
+        members=tuple(read_member(key, value) for key, value in items[b"members"].items()),
         removed=tuple(_member_id(key) for key in items[b"members_removed"]),
         learners=read_learners(meta.get(b"confState")),
         auth_enabled=auth is not None,
@@ -223,7 +223,8 @@ def _member_id(key: bytes) -> int:
         raise DataError(f"expected a member's ID in the database, found {len(key)} other bytes") from None
 
 
-def _member(key: bytes, value: bytes) -> DbMember:
+def read_member(key: bytes, value: bytes) -> DbMember:
+    """Decode an item of the bucket `members`. Raises DataError."""
     try:
         fields = json.loads(value)
         return DbMember(

@@ -179,8 +179,8 @@ class Keyspace:
     def _is_satisfied(self, compare: Compare) -> bool:
         keys = list(self._range(compare.key, compare.end))
         if not keys:
-            return compare.target != VALUE and _evaluate(compare, Key(0, 0, 0, 0), b"")
-        return all(_evaluate(compare, self.keys[key], self.values.get(key, b"")) for key in keys)
+            return compare.target != VALUE and evaluate(compare, Key(0, 0, 0, 0), b"")
+        return all(evaluate(compare, self.keys[key], self.values.get(key, b"")) for key in keys)
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +226,8 @@ def _without_reads(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
     return tuple(one for one in operations if not isinstance(one, Range))
 
 
-def _evaluate(compare: Compare, key: Key, value: bytes) -> bool:
+def evaluate(compare: Compare, key: Key, value: bytes) -> bool:
+    """Return whether a key with this value satisfies a comparison. Raises DataError for an unknown one."""
     if compare.result > 3:
         return True  # etcd does not validate the operator, and an unknown one succeeds (compareKV).
     if compare.target == VALUE:

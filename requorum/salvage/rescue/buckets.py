@@ -10,8 +10,7 @@ from typing import TypeAlias
 
 from requorum.etcd.storage import bolt_pages as bolt
 from requorum.etcd.storage.auth_store import read_auth_store
-from requorum.etcd.storage.backend import _member as read_member
-from requorum.etcd.storage.backend import read_learners
+from requorum.etcd.storage.backend import read_learners, read_member
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.patroni import json_object
 from requorum.etcd.storage.protobuf import parse

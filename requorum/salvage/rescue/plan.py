@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from requorum.etcd.storage.backend import _member as read_member
+from requorum.etcd.storage.backend import read_member
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities

@@ -13,8 +13,7 @@ from itertools import islice
 
 from requorum import progress
 from requorum.etcd.storage.ancestry import is_bumped
-from requorum.etcd.storage.mvcc import VALUE, Key, KeyRange, as_replayed
-from requorum.etcd.storage.mvcc import _evaluate as evaluate
+from requorum.etcd.storage.mvcc import VALUE, Key, KeyRange, as_replayed, evaluate
 from requorum.etcd.storage.requests import Compare, Delete, Operation, Put, Range, Revoke, Txn, read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.stretch import Stretch
