@@ -185,6 +185,11 @@ def test_a_gap_in_the_wal_makes_earlier_keys_uncertain(written: Written, tmp_pat
     assert found.highest_revision >= written.truth.revision
 
 
+def test_a_wal_that_ends_early_revives_no_lease(written: Written, tmp_path: Path) -> None:
+    found, values = rescue(tmp_path, written.image, wal=[written.whole_wal.between(0, 50)])
+    assert (found.is_complete, found.leases, values) == (False, 1, written.truth.values)
+
+
 def test_files_of_another_history_are_left_out(written: Written, tmp_path: Path) -> None:
     other, image = write_member(written.etcd, tmp_path, 2), without(written.image, b"/old/20")
     shutil.rmtree(other.data)

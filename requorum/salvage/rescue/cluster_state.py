@@ -60,6 +60,7 @@ class ClusterState:
         self._gate = Gate(self._probe, users if is_on else None, etcd, users)
         self._alarms = {(one.number(1), one.number(2)) for one in map(parse, self.buckets[b"alarm"])}
         self._leases: dict[int, bool] = {}
+        self._stored_leases = dict(self.buckets[b"lease"])
         self._granted = {lease for one in outlines for lease in one.granted}
         rules = [rule for one in outlines for rule in one.rules if rule[0] <= self.applied]
         switches = [(at, one.enables) for at, one in rules if isinstance(one, Auth) and one.what.startswith("auth ")]
@@ -137,6 +138,8 @@ class ClusterState:
         self._is_seen_off = False
         if last > self.applied:
             self.damaged.add(b"lease")
+        elif b"lease" not in self.damaged:  # the root is newer than the entries so far
+            self.buckets[b"lease"], self._leases = dict(self._stored_leases), {}
 
     def settle_auth(self, *, is_current: bool) -> Literal["on", "off", "unknown"]:
         """Store and return the authentication switch. `is_current` says that no change of it can have been missed."""

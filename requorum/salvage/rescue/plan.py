@@ -50,6 +50,9 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         replay.run(outline, anchors, known)
         if stretch.last >= state.applied:
             index, term, is_linked = stretch.last, stretch.term_at(stretch.last), stretch.first <= state.applied + 1
+    if placed and (placed[-1][0].stretch.last < state.applied or replay.revision + replay.slack < history.newest):
+        state.skip_entries(index)
+        is_linked = False
     outcome = Outcome(history, replay, state)
     uncertain = sum(bool(one.revision) for one in outcome.uncertain)
     if not outcome.from_pages + outcome.from_wal + uncertain:
@@ -62,7 +65,7 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         losses.append("No WAL continues the database, so its latest writes may be missing.")
     if auth == "unknown":
         losses.append("Authentication may have been enabled. It is disabled in the result.")
-    unread = max([index, *(one.last for one in stretches)]) - index
+    unread = max([index, *(one.last for one in stretches if one)]) - index
     return Rescue(
         revision=outcome.revision,
         highest_revision=outcome.revision + replay.slack + unread,

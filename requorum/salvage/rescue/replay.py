@@ -121,7 +121,8 @@ class Replay:
                 continue
             else:
                 is_disproved = is_current
-                if new.version and is_covered and not (new.is_sure or is_current):
+                is_superseded = new.revision + new.slack < record.revision
+                if (is_superseded or (new.version and is_covered)) and not (new.is_sure or is_current):
                     self.keys.written[key] = Version.of(record, is_sure=False)
             if is_disproved and new.is_sure:
                 self.has_contradiction = new.is_disputed = True
@@ -227,7 +228,8 @@ class Replay:
         )
         self._is_sure &= is_known
         self._is_blind |= not is_known and (needs_value or bool(compare.number or found.version) or self._has_holes)
-        if not is_known and compare.result == _EQUAL and (needs_value or compare.number):
+        has_record = found.version and isinstance(found.source, Record) and not found.source.is_compacted
+        if not (is_known or has_record) and compare.result == _EQUAL and (needs_value or compare.number):
             return True  # a client compares with what it has just read
         if not found.version:
             return not needs_value and evaluate(compare, Key(0, 0, 0, 0), b"")
