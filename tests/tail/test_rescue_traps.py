@@ -14,11 +14,11 @@ import pytest
 from requorum.etcd.storage.backend import buckets_of, read_image
 from requorum.etcd.storage.bolt_pages import Bucket, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import leaves, scan
-from requorum.etcd.storage.bolt_writer import write_database
 from requorum.etcd.storage.expected_state import read_keyspace
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.salvage.rescue import outcome
+from requorum.salvage.rescue.bolt_writer import write_database
 from requorum.salvage.rescue.plan import plan_rescue
 from requorum.salvage.rescue.result import Database, Rescue
 from tests.tail.rescue_member import DATABASE, Served, copy_when_committed, restore, single_member

@@ -12,9 +12,9 @@ from itertools import count
 from pathlib import Path
 
 from requorum import progress
-from requorum.etcd.storage.bolt_writer import write_database
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import encode, encode_field
+from requorum.salvage.rescue.bolt_writer import write_database
 from requorum.salvage.rescue.cluster_state import ClusterState
 from requorum.salvage.rescue.history import History
 from requorum.salvage.rescue.keys import Version
