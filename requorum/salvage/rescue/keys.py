@@ -64,7 +64,7 @@ class Keys:
         self.leased: defaultdict[int, set[bytes]] = defaultdict(set)
         """The keys that have been attached to each lease at some time."""
         self._order: KeyOrder | None = None
-        self._puts: tuple[int, list[Put]] = (0, [])
+        self._puts: tuple[int, list[Put]] = (-1, [])
 
     def load(self, revision: int) -> None:
         """Take in the records up to a revision."""
@@ -80,9 +80,10 @@ class Keys:
             self._loaded += 1
 
     def write(self, key: bytes, version: Version) -> None:
-        """Set the state of a key from the WAL."""
-        self._note(key, version.lease)
-        self.written[key] = version
+        """Set the state of a key from the WAL. As in `load`, the empty key is ignored, because no client can read it."""
+        if key:
+            self._note(key, version.lease)
+            self.written[key] = version
 
     def record_of(self, key: bytes) -> Record | None:
         """Return the last loaded record of a key."""
