@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.remote import RemoteError
@@ -144,3 +145,9 @@ def test_refusals_say_what_can_be_reached(tmp_path: Path, monkeypatch: pytest.Mo
 
     monkeypatch.setattr(FakeRemote, "fetch", fail)
     assert hosts.refusal().code == "member-files-unreadable"
+
+
+def test_a_rescue_without_files_is_refused(tmp_path: Path) -> None:
+    with FakeHosts(tmp_path).sources() as sources, pytest.raises(SnapshotError) as raised:
+        sources.rescue()
+    assert raised.value.problem.code == "nothing-to-rescue"
