@@ -226,7 +226,7 @@ def test_rescue_of_a_serving_member_is_aborted_resumed_and_not_repeated(labs: La
 
     asked = ("--rescue", "--accept-loss")
     kill_after(lab, "InstallRestored", *asked)
-    assert_succeeded(run(lab, "--abort"))
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unproven")
     approved = (*asked, "--plan-file", str(run(lab, "--plan", *asked).folder))
     kill_after(lab, "MoveAside", *approved)
     done = run(lab, *approved)

@@ -254,7 +254,7 @@ def test_a_stale_root_page_does_not_pass_for_the_whole_database(home: Home) -> N
         etcdctl(cluster.members[0], "snapshot", "save", f"{home.path}/wide.db")
     pages = (home.path / "wide.db").read_bytes()[:-32]
     (home.path / "stale.db").write_bytes(damage("stale-root", pages, random.Random(0)))
-    assert home.run("salvage stale.db -o whole.db --accept-loss --accept-no-auth")["keys"] == 80
+    assert home.run("salvage stale.db -o whole.db --accept-loss")["keys"] == 80
 
 
 def test_a_key_cannot_forge_a_line_of_the_uncertain_keys() -> None:
