@@ -37,6 +37,8 @@ class Replayed:
     """What is or may be lost, in full sentences."""
     rescued: Rescued | None = None
     """Set if the keys come from a rescue. `base` then names the databases that it has read."""
+    keys_hash: int = 0
+    """For a rescue, the `live_hash` of the result."""
 
     @property
     def target(self) -> int | None:
@@ -56,6 +58,9 @@ class Replayed:
 
     def digest(self, revision: int) -> str:
         """Return a SHA-256 that is the same for each run of this replay."""
+        if self.rescued:  # A serving member's index advances even without writes.
+            content = (self.keys_hash, self.rescued.auth, self.member_ids, revision)
+            return hashlib.sha256(repr(content).encode()).hexdigest()
         parts = (self.restore_sha256 or self.base, self.member_ids, self.last_index, revision)
         return hashlib.sha256(repr(parts).encode()).hexdigest()
 

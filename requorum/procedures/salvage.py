@@ -215,7 +215,7 @@ class SalvageProcedure(RestoreProcedure):
     def snapshot_hash(self) -> str:
         """For a replay, a hash of what it is made from. The file's own differs from run to run."""
         restore = self._restore
-        if restore and restore.replayed and restore.replayed.wal and not restore.replayed.rescued:
+        if restore and restore.replayed and (restore.replayed.wal or restore.replayed.rescued):
             return restore.replayed.digest(restore.revision)
         return super().snapshot_hash
 

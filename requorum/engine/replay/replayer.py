@@ -177,6 +177,7 @@ class Replayer:
             last_index=chosen.last_index,
             member_ids=tuple(sorted(members)),
             losses=chosen.loss_summary if is_summed_up else losses,
+            keys_hash=base.live_hash if base and chosen.rescue else 0,
             rescued=summarize(chosen.rescue) if chosen.rescue else None,
         )
         snapshot = replace(
