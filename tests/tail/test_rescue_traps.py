@@ -168,6 +168,23 @@ def test_a_value_with_a_zeroed_page_is_listed_or_taken_from_a_backup(written: Wr
     assert (found.losses, values) == ((), written.truth.values)
 
 
+def test_garbage_in_a_value_is_warned_of_and_found_with_a_second_copy(written: Written, tmp_path: Path) -> None:
+    image = without(written.image, written.truth.values[b"/old/large"][10_000:10_008], filler=b"x")
+    assert "no checksums" in " ".join(rescue(tmp_path, image, wal=written.wal)[0].notes)
+    found, values = rescue(tmp_path, image, wal=written.wal, backup=written.backup)
+    assert [one.key for one in found.uncertain_keys] == [b"/old/large"]
+    assert values == written.truth.values
+
+
+def test_a_lost_last_leaf_without_a_wal_leaves_no_wrong_key_unlisted(written: Written, tmp_path: Path) -> None:
+    found, values = rescue(tmp_path, without(written.image, b"/new/last"))
+    wrong = {key for key, _ in values.items() - written.truth.values.items()}
+    assert b"/new/last" not in values
+    assert not found.is_complete
+    assert wrong <= {one.key for one in found.uncertain_keys}
+    assert found.missing
+
+
 def test_members_complete_each_other(written: Written, tmp_path: Path) -> None:
     images = without(written.image, b"/old/20"), without(written.image, b"/old/50")
     assert not any(rescue(tmp_path, one, wal=written.wal)[0].is_complete for one in images)

@@ -54,6 +54,8 @@ class History:
             return packed[0]
         rivals = [one for one in copies if one.condition == best.condition]
         best = min(rivals, key=lambda one: (one.is_loose, self.trees[one.file].is_stale, -self.current_at(one)))
+        saved = (one for one in rivals if self.trees[one.file].database.is_backup and not one.is_loose)
+        best = next((one for one in saved if one.crc != best.crc and one.content[:-1] == best.content[:-1]), best)
         tree, condition = self.trees[best.file], best.condition
         may_be_stale = best.is_loose or tree.is_stale
         is_disputed = any(one.content != best.content and (may_be_stale or not one.is_loose) for one in rivals)

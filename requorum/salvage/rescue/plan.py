@@ -65,6 +65,8 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         losses.append("No WAL continues the database, so its latest writes may be missing.")
     if auth == "unknown":
         losses.append("Authentication may have been enabled. It is disabled in the result.")
+    if outcome.from_pages:
+        notes.append("A database has no checksums, so damage within a value on an intact page may go unnoticed.")
     unread = max([index, *(one.last for one in stretches if one)]) - index
     return Rescue(
         revision=outcome.revision,

@@ -104,6 +104,7 @@ class Tree:
     def agrees_with(self, other: Tree) -> bool | None:
         """Return whether two databases have one history; None if they have no record in common."""
         same = last_same = different = last_different = 0
+        other_values: set[int] = set()  # the positions at which only the bytes of the value differ
         for one, two in ((self, other), (other, self)):
             for record in map(unpack, one.records):
                 if record.condition or 0 < min(one.fork or END, two.fork or END) <= record.revision:
@@ -115,6 +116,11 @@ class Tree:
                     not copies and record.revision > two.compacted and record.position in two.covered
                 ):
                     different, last_different = different + 1, max(last_different, record.position)
+                    if copies and (copies[0].content[:-1], copies[0].size) == (record.content[:-1], record.size):
+                        other_values.add(record.position)
+        if other.database.is_backup and other.newest <= self.newest and last_different in other_values:
+            before = find_records(other.records, last_same + 1, last_different)
+            last_different = last_different if before else 0  # one damaged value may be the last of an older backup
         # Damage changes a few records here and there. Histories that have parted differ to the end.
         return last_same >= last_different and same > 10 * different if same or different else None
 
