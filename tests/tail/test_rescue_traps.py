@@ -138,7 +138,8 @@ def test_page_size_is_found_without_meta_pages(written: Written, tmp_path: Path,
 
 def test_without_a_wal_nothing_is_complete(written: Written, tmp_path: Path) -> None:
     found, values = rescue(tmp_path, bytes(2 * PAGE) + written.image[2 * PAGE :])
-    assert (found.is_complete, found.auth, values) == (False, "off", written.truth.values)
+    assert (found.is_complete, found.auth, values) == (False, "unknown", written.truth.values)
+    assert rescue(tmp_path, without(written.image, b"/old/20"))[0].auth == "off"
 
 
 def test_a_whole_wal_replaces_any_page(written: Written, tmp_path: Path) -> None:
@@ -276,6 +277,7 @@ def test_each_version_serves_the_result_with_the_users_from_the_wal(etcds: list[
                 run(member, words)
             run(member, "--user=root:secret get a")  # its login follows the writes into the WAL
             wal = read_wal(member).between((read_image(image).consistent_index or 0) + 1, 1000)
+        assert rescue(tmp_path, bytes(2 * PAGE) + image[2 * PAGE :])[0].auth == "unknown"  # only an old root is left
         found, values = rescue(tmp_path, bytes(2 * PAGE) + image[2 * PAGE :], wal=[wal])
         assert (found.losses, found.auth, found.users, values) == ((), "on", 2, {b"a": b"allowed", b"b": b"old"})
         [member] = (cluster := single_member(etcd, tmp_path / "restored")).members

@@ -90,10 +90,9 @@ class Tree:
         self.current_at = self.root.compacted if walk.is_whole else self.root.finished
         """No key has a later record up to this revision than the last one in the tree."""
         is_named = pages.meta is not None and pages.has_both_metas and pages.meta.root == self.root.page
-        is_found = not pages.has_both_metas and walk.is_whole
-        self.has_last_root = (is_named or is_found) and (
-            not self.is_stale or all(one.applied <= self.root.applied for one in self.roots)
-        )
+        is_newest = all(one.applied <= self.root.applied for one in self.roots)
+        self.has_last_root = is_named and (not self.is_stale or (is_newest and not self.root.buckets[b"authUsers"]))
+        """No lost root is likely to have turned authentication on. One that a scan has found may be an old one."""
 
     def has_removed(self, record: Record, copies: int) -> bool:
         """Return whether a page shows that a record is gone, of which this file has so many copies."""
