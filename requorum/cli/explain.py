@@ -50,7 +50,7 @@ def split_kinds(entry: str) -> tuple[list[str], str]:
 
 def run(args: argparse.Namespace) -> int:
     """Print the explanations, or the list of codes."""
-    from requorum.audit.integrity.verify_text import show
+    from requorum.audit.stdout import show
 
     try:
         known = read_explanations()

@@ -9,6 +9,7 @@ from itertools import count
 from pathlib import Path
 
 from requorum import invocation
+from requorum.audit.stdout import show
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, warn
 from requorum.cli.json_output import add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
@@ -127,6 +128,5 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         args.document.update({"class": "shown", "message": "The history was read.", **history_fields(*shown)})
     text = describe_history(*shown)
-    encoding = sys.stdout.encoding or "utf-8"
-    print(text.encode(encoding, "backslashreplace").decode(encoding))
+    show(text)
     return 0

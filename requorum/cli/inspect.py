@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from requorum.audit.stdout import show
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
 from requorum.imports import quick_imports
@@ -64,8 +65,7 @@ def run(args: argparse.Namespace) -> int:
         rows: list[Row] = [(outcome.upper(), f"[{problem.code}] {problem.summary} Nothing was changed.")]
         print(lay_out([*rows, ("next", first), ("", rest)]), file=sys.stderr)
     else:
-        encoding = sys.stdout.encoding or "utf-8"
-        print(text.encode(encoding, "backslashreplace").decode(encoding))
+        show(text)
     args.document.update(document)
     return {"intact": 0, "damaged": DAMAGED, "unusable": USAGE_ERROR}[document["class"]]
 

@@ -149,7 +149,7 @@ def _word(path: Path) -> str:
 
 
 def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest: int, notes: Sequence[str]) -> None:
-    from requorum.audit.integrity.verify_text import show
+    from requorum.audit.stdout import show
     from requorum.audit.text import visible
     from requorum.etcd.bump import MARGIN
     from requorum.etcd.versions import release_of

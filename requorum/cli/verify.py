@@ -58,8 +58,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print what was found, and return the status as the exit code."""
     from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
-    from requorum.audit.integrity.verify_text import describe_verification, rows_of, show
+    from requorum.audit.integrity.verify_text import describe_verification, rows_of
     from requorum.audit.progress_display import ProgressDisplay
+    from requorum.audit.stdout import show
 
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_data(args, "backup")
@@ -92,8 +93,9 @@ def run(args: argparse.Namespace) -> int:
 
 def _verify_data(args: argparse.Namespace, kind: str) -> int:
     from requorum.audit.integrity.verify import Finding
-    from requorum.audit.integrity.verify_text import describe_rows, show
+    from requorum.audit.integrity.verify_text import describe_rows
     from requorum.audit.progress_display import ProgressDisplay
+    from requorum.audit.stdout import show
     from requorum.engine.backups.verification import verify_backup, verify_file
 
     if args.digest or args.allowed_signers:

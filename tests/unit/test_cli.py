@@ -157,3 +157,14 @@ def test_advice_has_the_form_that_was_typed(monkeypatch: pytest.MonkeyPatch) -> 
     with invocation.remembering(["requorum", "check"]):
         assert invocation.command("abort") == "requorum abort -i 'my site.yaml' --ask-pass"
         assert invocation.name("abort") == "`requorum abort`"
+
+
+def test_a_closed_pipe_does_not_change_the_result(tmp_path: Path) -> None:
+    (tmp_path / "member/snap").mkdir(parents=True)
+    (tmp_path / "member/snap/db").write_bytes(bytes(32768))
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as pipe:
+        command = [sys.executable, "-m", "requorum", "inspect", tmp_path]
+        done = subprocess.run(command, stdout=pipe, stderr=subprocess.PIPE, check=False)
+    assert (done.returncode, done.stderr) == (1, b"")

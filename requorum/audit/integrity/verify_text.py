@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -18,12 +17,6 @@ _HEADLINES = {
     Status.UNSEALED: "{directory} has no seal. What could be checked is consistent.",
     Status.UNUSABLE: "{directory} could not be checked completely.",
 }
-
-
-def show(text: str) -> None:
-    """Print lines, with escapes for what the terminal's encoding lacks."""
-    encoding = sys.stdout.encoding or "utf-8"
-    print(text.encode(encoding, "backslashreplace").decode(encoding), flush=True)
 
 
 def describe_finding(finding: Finding) -> str:

@@ -8,9 +8,10 @@ from pathlib import Path
 
 from requorum.audit.integrity.seal import ALLURE_PAGE, REPORT
 from requorum.audit.integrity.verify import NotARunError
-from requorum.audit.integrity.verify_text import describe_finding, show
+from requorum.audit.integrity.verify_text import describe_finding
 from requorum.audit.report.allure_page import AllureError, write_page
 from requorum.audit.report.render import RenderError, StillRunningError, render_missing
+from requorum.audit.stdout import show
 
 MISMATCH, CANNOT_RENDER = 1, 2
 """The exit codes."""
