@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import dataclass
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
@@ -16,6 +17,77 @@ _PROTOBUF = b"k8s\0"
 _RAW, _METADATA, _DELETION_TIMESTAMP = 2, 1, 9  # in runtime.Unknown, in every object, and in ObjectMeta
 _NAMESPACES, _DEFINITIONS = b"namespaces", b"apiextensions.k8s.io/customresourcedefinitions"
 _CONTAINER = re.compile(rb"/[^/]+/(%b|%b)/([^/]+)" % (_NAMESPACES, re.escape(_DEFINITIONS)))
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """An entry of `metadata.ownerReferences`."""
+
+    kind: str
+    name: str
+    uid: str
+    is_controller: bool
+
+
+@dataclass(frozen=True, slots=True)
+class StoredObject:
+    """The fields that tie an object to others."""
+
+    namespace: str
+    uid: str
+    owners: tuple[Owner, ...]
+    addresses: frozenset[str]
+    """The cluster IPs and node ports of a Service, in words."""
+    volume: str
+    """The PersistentVolume that a claim is bound to."""
+
+
+def read_object(value: bytes) -> StoredObject | None:
+    """Decode an object in protobuf or JSON. Return None for anything else, such as an encrypted value."""
+    try:
+        return _from_protobuf(value) if value.startswith(_PROTOBUF) else _from_json(value)
+    except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return None
+
+
+def _from_protobuf(value: bytes) -> StoredObject:
+    """Decode by the field numbers of ObjectMeta, OwnerReference, ServiceSpec and PersistentVolumeClaimSpec."""
+    envelope = parse(value[len(_PROTOBUF) :])
+    kind, body = parse(envelope.bytes(1)).bytes(2), parse(envelope.bytes(_RAW))
+    metadata = parse(body.bytes(_METADATA))
+    service, claim = (parse(body.bytes(2) if kind == one else b"") for one in (b"Service", b"PersistentVolumeClaim"))
+    owners = tuple(
+        Owner(one.bytes(1).decode(), one.bytes(3).decode(), one.bytes(4).decode(), bool(one.number(6)))
+        for one in map(parse, metadata.repeated.get(13, ()))
+    )
+    addresses = _addresses(
+        [one.decode() for one in (service.bytes(3), *service.repeated.get(18, ()))],
+        [service.number(12), *(parse(one).number(5) for one in service.repeated.get(1, ()))],
+    )
+    return StoredObject(
+        metadata.bytes(3).decode(), metadata.bytes(5).decode(), owners, addresses, claim.bytes(3).decode()
+    )
+
+
+def _from_json(value: bytes) -> StoredObject:
+    body = json.loads(value)
+    metadata, kind = body["metadata"], body.get("kind") if body.get("apiVersion", "v1") == "v1" else ""
+    service, claim = (body.get("spec", {}) if kind == one else {} for one in ("Service", "PersistentVolumeClaim"))
+    owners = tuple(
+        Owner(str(one["kind"]), str(one["name"]), str(one["uid"]), bool(one.get("controller")))
+        for one in metadata.get("ownerReferences") or ()
+    )
+    addresses = _addresses(
+        [service.get("clusterIP", ""), *service.get("clusterIPs", ())],
+        [service.get("healthCheckNodePort", 0), *(one.get("nodePort", 0) for one in service.get("ports", ()))],
+    )
+    namespace, uid = str(metadata.get("namespace", "")), str(metadata.get("uid", ""))
+    return StoredObject(namespace, uid, owners, addresses, str(claim.get("volumeName", "")))
+
+
+def _addresses(ips: list[str], ports: list[int]) -> frozenset[str]:
+    found = {f"cluster IP {one}" for one in ips if one not in ("", "None")}
+    return frozenset(found | {f"node port {one}" for one in ports if one})
 
 
 def is_terminating(value: bytes) -> bool:
