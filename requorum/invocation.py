@@ -155,6 +155,12 @@ def as_recovery(argv: Sequence[str]) -> str:
     return shlex.join(words)
 
 
+def history_command(prefix: str) -> str:
+    """Return the command that lists the deletions with a prefix in this run's cluster."""
+    cluster = json.loads(os.environ.get(_CLUSTER, "[]"))
+    return subcommand(shlex.join(["history", *(["-i", *cluster] if cluster else []), "--prefix", prefix]))
+
+
 def subcommand(arguments: str) -> str:
     """Return `requorum ARGUMENTS`, or `python -m requorum ARGUMENTS` if that is how it was started."""
     return " ".join([*(_program(typed()) or COMMAND), arguments])

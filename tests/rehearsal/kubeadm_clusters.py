@@ -8,7 +8,7 @@ import os
 import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 
 from lab import Lab, LabError, kubernetes, wait, writer
@@ -41,7 +41,9 @@ class Created:
 class ApiLoad:
     """A context manager in which one client per API server keeps creating ConfigMaps."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, timeout: float = 2) -> None:
+        self._timeout = timeout
+        self.failures: list[str] = []
         self.acknowledged: list[Created] = []
         self._ended = threading.Event()
         self._threads = [threading.Thread(target=self._write, args=(lab, host)) for host in lab.hosts]
@@ -63,13 +65,15 @@ class ApiLoad:
 
     def _write(self, lab: Lab, host: Host) -> None:
         numbers, pause = itertools.count(), 0.0
-        with closing(kubernetes.api(lab, host, timeout=2)) as client:
+        with closing(kubernetes.api(lab, host, timeout=self._timeout)) as client:
             while not self._ended.wait(pause):
                 name, value, began = f"load-{host.index}-{next(numbers)}", os.urandom(8).hex(), time.monotonic()
-                pause = 0.3
-                with suppress(LabError):
+                try:
                     self.acknowledged.append(Created(name, value, client.create_config_map(name, value), began))
                     pause = 0.05
+                except LabError as error:
+                    self.failures.append(str(error))
+                    pause = 0.3
 
 
 def create(lab: Lab, host: str | Host, prefix: str, count: int = 10) -> Objects:

@@ -21,12 +21,14 @@ VENV = Path(sys.prefix)
 
 
 def _undo(lab: Lab, directory: Path, deleted: str, *options: str) -> list[str]:
-    """Return the arguments of the command that is printed for a deletion, without the inventory."""
+    """Return the arguments of the rollback that is printed for a deletion, without the inventory."""
     done = run_installed(lab, VENV, directory, "history", *options)
     print(done.output)
     assert done.exit == 0
     assert "hunter2" not in done.output
-    [command] = re.findall(rf"^deleted +{deleted}.*\nundo +requorum (.*)$", done.output, re.MULTILINE)
+    [command] = re.findall(
+        rf"^deleted +{deleted}.*\n(?:.+\n)*?.*?requorum (.*--to-revision.*)$", done.output, re.MULTILINE
+    )
     return [word for word in shlex.split(command) if word not in ("-i", str(lab.inventory_path))]
 
 

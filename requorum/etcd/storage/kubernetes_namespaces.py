@@ -76,7 +76,7 @@ def select_namespace(name: str, old: Mapping[bytes, bytes], now: Mapping[bytes, 
         return Selection(refusals=(Problem("namespace-terminating", "", summary, remedy),))
     if is_terminating(old[own]):
         summary = f"The namespace {name} was already terminating in the old data, so Kubernetes would delete it again."
-        command = invocation.command("history", "--prefix", _text(own))
+        command = invocation.history_command(_text(own))
         remedy = f"Use a revision or a backup from before its deletion began. This prints that revision:\n  {command}"
         return Selection(refusals=(Problem("namespace-was-terminating", "", summary, remedy),))
     return _Namespace(own, old, now).select()
