@@ -101,7 +101,7 @@ from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE
+from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.backups import (
     COPY_ADVICE,
@@ -140,6 +140,7 @@ from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.registry import uncorrected
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import with_wrong_owner
+from requorum.procedures.undelete import Undelete
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
@@ -155,6 +156,7 @@ __all__ = [
     "NOSPACE",
     "QUORUM",
     "RESTORE",
+    "UNDELETE",
     "AnsibleGroup",
     "Authority",
     "BumpCheck",
@@ -185,6 +187,7 @@ __all__ = [
     "Role",
     "Roles",
     "Starter",
+    "Undelete",
     "V2Store",
     "Verdict",
     "action",

@@ -23,6 +23,7 @@ KEY_FILE = "KEY_FILE"
 
 _TYPED, _CLUSTER, _SNAPSHOT = "_REQUORUM_TYPED", "_REQUORUM_CLUSTER", "_REQUORUM_SNAPSHOT"
 _DECISIONS, _REVISION, _IDENTITIES = "_REQUORUM_DECISIONS", "_REQUORUM_REVISION", "_REQUORUM_IDENTITIES"
+_UNDELETE = "_REQUORUM_UNDELETE"
 _FORMS = {
     "checks": (("check",), ("checks/",)),
     "preconditions": (("recover", "--preconditions"), ("runbook/", "--preconditions")),
@@ -42,7 +43,7 @@ def remembering(argv: Sequence[str]) -> Iterator[None]:
     try:
         yield
     finally:
-        for variable in (_TYPED, _CLUSTER, _SNAPSHOT, _DECISIONS, _REVISION, _IDENTITIES):
+        for variable in (_TYPED, _CLUSTER, _SNAPSHOT, _DECISIONS, _REVISION, _IDENTITIES, _UNDELETE):
             os.environ.pop(variable, None)
 
 
@@ -52,6 +53,12 @@ def remember_cluster(inventory: str, options: Sequence[str], decisions: Decision
     os.environ[_DECISIONS] = json.dumps(decisions.flags)
     remember_snapshot("")
     remember_identities(())
+    remember_undelete(())
+
+
+def remember_undelete(arguments: Sequence[str]) -> None:
+    """Record the options of an undelete, which advised plans and recoveries repeat unless they are given `restore`."""
+    os.environ[_UNDELETE] = "".join(f" {shlex.quote(word)}" for word in arguments)
 
 
 def remember_identities(paths: Sequence[PurePath]) -> None:
@@ -67,6 +74,11 @@ def key_file(path: str) -> str:
 def remember_snapshot(snapshot: str, revision: str = "") -> None:
     """Record the snapshot and the revision that advised plans and recoveries restore; empty for none."""
     os.environ[_SNAPSHOT], os.environ[_REVISION] = snapshot, revision
+
+
+def given_snapshot() -> str:
+    """Return the snapshot that `remember_snapshot` has recorded."""
+    return os.environ.get(_SNAPSHOT, "")
 
 
 def typed() -> tuple[str, ...]:
@@ -111,6 +123,7 @@ def command(
     if revision and mode in _RESTORING_MODES:
         line += " --rescue" if revision == "rescue" else f" --to-revision {shlex.quote(revision)}"
     if mode in _RESTORING_MODES:
+        line += os.environ.get(_UNDELETE, "") if restore is None and to_revision is None else ""
         unknown = [KEY_FILE] if needs_key or snapshot.endswith(".age") else []
         paths = json.loads(os.environ.get(_IDENTITIES, "[]")) or unknown
         line += "".join(f" --identity {shlex.quote(path)}" for path in paths)

@@ -58,8 +58,9 @@ def with_bump_record(live_hash: int, revision: int) -> int:
 class SnapshotStore:
     """A complete database that etcd is not writing to. Every method raises DataError for a damaged one."""
 
-    def __init__(self, image: Image) -> None:
-        self._image = image
+    def __init__(self, image: Image, up_to: int = 0) -> None:
+        """With `up_to`, the keys are those at that revision, which must not be compacted."""
+        self._image, self._up_to = image, up_to
         self._meta = newest_meta(image[:HEAD])
         self._buckets = buckets_of(list(scan(image, self._meta, Bucket(self._meta.root, None))))
         if _KEYS not in self._buckets or b"meta" not in self._buckets:
@@ -187,6 +188,8 @@ class SnapshotStore:
             for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
                 for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
                     last, is_tombstone = revision_of(revision)
+                    if 0 < self._up_to < last:
+                        return
                     crc = crc32c(record, crc32c(revision, crc))
                     yield user_key(record), count, place, -1 if is_tombstone else len(record)
                     count += 1

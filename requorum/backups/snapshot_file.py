@@ -67,11 +67,11 @@ def unreadable(label: str, error: OSError) -> SnapshotError:
 
 
 @contextmanager
-def open_store(snapshot: Snapshot) -> Iterator[SnapshotStore]:
+def open_store(snapshot: Snapshot, up_to: int = 0) -> Iterator[SnapshotStore]:
     """Yield the store of a snapshot that `read_file` has returned. Raises SnapshotError if it is no longer readable."""
     try:
         with open(snapshot.local_path, "rb") as file:
-            yield SnapshotStore(FileImage(file))
+            yield SnapshotStore(FileImage(file), up_to)
     except OSError as error:
         raise unreadable(snapshot.label, error) from None
     except DataError as error:

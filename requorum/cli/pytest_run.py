@@ -14,6 +14,7 @@ from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Subparsers, path_argument
 from requorum.decisions import FLAGS
+from requorum.etcd.undelete import OPTIONS
 from requorum.imports import quick_imports
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
@@ -38,7 +39,7 @@ _FLAGS = (
     "allow-untested-version",
     *(name for name, (metavar, _) in FLAGS.items() if not metavar),
 )
-_LISTS = ("identity", *(name for name, (metavar, _) in FLAGS.items() if metavar))
+_LISTS = ("identity", *OPTIONS, *(name for name, (metavar, _) in FLAGS.items() if metavar))
 
 
 _HELP = {
@@ -140,6 +141,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         parser.add_argument("--to-revision", metavar="N", help=argparse.SUPPRESS if name == "abort" else text)
         text = "read lost keys from the database's pages"
         parser.add_argument("--rescue", action="store_true", help=argparse.SUPPRESS if name == "abort" else text)
+        for option, (metavar, text) in OPTIONS.items():
+            shown = argparse.SUPPRESS if name == "abort" else text
+            parser.add_argument(f"--{option}", action="append", metavar=metavar, help=shown)
     rare = ("accept-difference", "accept-no-auth", "fence")  # A refusal prints these.
     common = tuple(flag for flag in FLAGS if flag not in rare)
     _add_decisions(parser, listed={"check": (), "abort": ("lost", "fence")}.get(name, common))

@@ -7,8 +7,10 @@ LOST = frozenset({Verdict.LOST})
 """Quorum is lost, and a new cluster must be forced."""
 RESTORE = frozenset({Verdict.RESTORE})
 """A new cluster is restored from a snapshot."""
+UNDELETE = frozenset({Verdict.UNDELETE})
+"""Deleted keys are written into the running cluster."""
 ACTS = frozenset({Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.RESTARTABLE})
-"""Every verdict under which the runbook changes something."""
+"""Every verdict under which the runbook changes the members."""
 FROM_SURVIVOR = frozenset({Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.RESTARTABLE})
 """The cluster is recovered from the data of a surviving member, with or without quorum."""
 QUORUM = frozenset({Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.RESTARTABLE})

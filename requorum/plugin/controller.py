@@ -20,6 +20,7 @@ from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.run import Run, new_run
 from requorum.engine.survey import wal_cache
+from requorum.etcd.undelete import UNDELETE_OPTION
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.platforms.registry import platforms_for
@@ -70,14 +71,17 @@ class Controller(StepRunner):
     def __init__(self, config: pytest.Config, mode: Mode, inventory: Inventory) -> None:
         # `--collect-only` is not a run, so it leaves no directory.
         reports = options.private_directory(config) if config.option.collectonly else options.reports_of(config)
+        undelete = options.undelete_of(config)
         try:
-            run = new_run(mode, inventory, reports, invocation.typed(), platforms_for(inventory))
+            run = new_run(mode, inventory, reports, invocation.typed(), () if undelete else platforms_for(inventory))
         except OSError as error:
             raise options.usage_error(
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
                 f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
         run.options = {RESTORE_OPTION: options.snapshot_of(config), REVISION_OPTION: options.revision_of(config)}
+        if undelete:
+            run.local_state[UNDELETE_OPTION] = undelete
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write
@@ -160,7 +164,7 @@ class Controller(StepRunner):
         with reporting_progress(run, self._write, self._status):
             inspection.examine(run, breaking)
         try:
-            if may_change and put_back.find_sources(run):
+            if may_change and UNDELETE_OPTION not in run.local_state and put_back.find_sources(run):
                 self._change_early(put_back.put_data_back, breaking)
             if may_change and early_fence.find_unfenced(run):
                 self._change_early(early_fence.fence_hosts, breaking)

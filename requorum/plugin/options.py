@@ -19,6 +19,7 @@ from requorum import bundle, invocation
 from requorum.audit.journal.records import Mode
 from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
 from requorum.etcd.snapshot import LATEST, RESCUE
+from requorum.etcd.undelete import OPTIONS, UndeleteRequest
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
@@ -110,7 +111,7 @@ def add_options(parser: pytest.Parser) -> None:
         "--to-revision", metavar="N|latest", help="rebuild the cluster at this revision, by replaying a member's WAL"
     )
     group.addoption("--rescue", action="store_true", default=None, help="read lost keys from the database's pages")
-    for name, (metavar, text) in FLAGS.items():
+    for name, (metavar, text) in (OPTIONS | FLAGS).items():
         if metavar:
             group.addoption(f"--{name}", action="append", metavar=metavar, help=text)
         else:
@@ -172,7 +173,7 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
                 "Only options may follow `--`. If it is an inventory, give it with -i.",
             )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
-    ours = [f"--{name}" for name in (*_VALUES, "rescue", *FLAGS) if _is_given(config, name)]
+    ours = [f"--{name}" for name in (*_VALUES, "rescue", *OPTIONS, *FLAGS) if _is_given(config, name)]
     ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if ours:
         raise usage_error(
@@ -222,6 +223,7 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
             "to-revision",
             "rescue",
             "identity",
+            *OPTIONS,
             *(FLAGS if is_fleet(config) else ()),
         )
         given = [*chosen, *(f"--{name}" for name in runbook_only if _is_given(config, name))]
@@ -353,7 +355,10 @@ def inventory_of(config: pytest.Config) -> Inventory:
         raise usage_error(str(error), "Nothing was changed.") from None
     invocation.remember_cluster(given[0], _shared_options(config), decisions)
     invocation.remember_snapshot(config.option.restore or "", revision_of(config))
+    undelete = undelete_of(config) or UndeleteRequest()
+    invocation.remember_undelete(undelete.arguments)
     try:
+        parse_location(undelete.backup)
         parse_location(config.option.restore or "")  # a URL with a password must not reach the journal
         identities = parse_identity_paths(config.option.identity)
     except ValueError as error:
@@ -421,7 +426,7 @@ def revision_of(config: pytest.Config) -> str:
         return ""
     if config.option.rescue and given != LATEST:
         raise usage_error("--rescue cannot stop at a revision.", "Omit it or --to-revision. Nothing was changed.")
-    if given != LATEST and not (re.fullmatch("[0-9]{1,19}", given) and 0 < int(given) < 2**63):
+    if given != LATEST and not _is_revision(given):
         raise usage_error(
             f"--to-revision needs a revision, which is a positive whole number, or `{LATEST}`. Found {quoted(given)}.",
             f"`{invocation.subcommand('history')}` shows the revisions that can be reached. Nothing was changed.",
@@ -435,6 +440,39 @@ def revision_of(config: pytest.Config) -> str:
             "Nothing was changed.",
         )
     return RESCUE if config.option.rescue else given.lstrip("0")
+
+
+def undelete_of(config: pytest.Config) -> UndeleteRequest | None:
+    """Return the undelete that the options ask for, if any. An abort ignores them. Raises UsageError."""
+    given = {name: tuple(dict.fromkeys(config.getoption(f"--{name}") or ())) for name in OPTIONS}
+    if config.option.abort or not any(given.values()):
+        return None
+    prefixes, namespaces, revisions, backups = given.values()
+    others = ("restore", "to-revision", "rescue", "replace", "quota", "survivor", "fence")
+    if empty := [name for name, values in given.items() if "" in values]:
+        fault = f"--{empty[0]} is empty. Give it a value."
+    elif not (prefixes or namespaces):
+        fault = "--from-revision and --from-backup need `--undelete PREFIX` or `--undelete-namespace NAME`."
+    elif not (revisions or backups):
+        history = invocation.subcommand("history")
+        fault = f"An undelete needs `--from-revision N` or `--from-backup SNAPSHOT`. `{history}` shows the revisions."
+    elif revisions[1:] or backups[1:]:
+        fault = "An undelete has one source. Give --from-revision and --from-backup at most once."
+    elif revisions and not _is_revision(revisions[0]):
+        fault = f"--from-revision needs a positive whole number. Found {quoted(revisions[0])}."
+    elif wrong := [name for name in namespaces if not re.fullmatch("[a-z0-9][a-z0-9-]{0,62}", name)]:
+        fault = f"--undelete-namespace needs the name of one namespace. Found {quoted(wrong[0])}."
+    elif wrong := [name for name in others if _is_given(config, name)]:
+        fault = f"--{wrong[0]} cannot be combined with an undelete, which only writes keys. Omit one of them."
+    elif not (RUNBOOK / "test_undelete.py").is_file():
+        fault = "An undelete needs runbook/test_undelete.py, which is missing. Update your copy of the runbook."
+    else:
+        return UndeleteRequest(prefixes, namespaces, int("".join(revisions) or 0), os.path.expanduser("".join(backups)))
+    raise usage_error(fault, "Nothing was changed.")
+
+
+def _is_revision(text: str) -> bool:
+    return bool(re.fullmatch("[0-9]{1,19}", text)) and 0 < int(text) < 2**63
 
 
 def _shared_options(config: pytest.Config) -> list[str]:

@@ -31,7 +31,7 @@ UNCHANGED = "Nothing was changed."
 RERUN = "Run the same command again."
 NEVER_WRITTEN_WARNING = "The v3 store is empty. If this cluster should contain data, restore a snapshot with --restore."
 
-_SERVING = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED)
+_SERVING = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.UNDELETE)
 
 
 @dataclass

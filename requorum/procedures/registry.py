@@ -19,6 +19,7 @@ from requorum.procedures.replace import ReplaceMembers
 from requorum.procedures.salvage import SalvageProcedure
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import StartRepair
+from requorum.procedures.undelete import Undelete
 
 REPAIRS: list[type[Repair]] = [
     HistoryRepair,
@@ -41,12 +42,16 @@ class Procedures:
         main = restore if restore.applies() else recovery
         named: Procedure = next((one for one in self.repairs if one.is_alone), main)
         abort = AbortProcedure(run, named)
-        self.all = (abort, restore, *self.repairs, recovery)
+        self.all: tuple[Procedure, ...] = (abort, restore, *self.repairs, recovery)
         """Every procedure, in the order in which they amend the diagnosis."""
-        self.active = (abort,) if abort.applies() else (main, *(one for one in self.repairs if one.applies()))
+        self.active: tuple[Procedure, ...] = (
+            (abort,) if abort.applies() else (main, *(one for one in self.repairs if one.applies()))
+        )
         """Those that the run carries out, under one confirmation."""
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
+        if (undelete := Undelete(run)).applies():
+            self.repairs, self.all, self.active, self.leading = [], (undelete,), (undelete,), undelete
 
 
 def means_of(run: Run) -> Means:

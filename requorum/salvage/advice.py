@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
+from dataclasses import replace
 
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.etcd.snapshot import RESCUE
+from requorum.etcd.undelete import UndeleteRequest
 
 
 class Advice:
@@ -42,6 +44,24 @@ class PathAdvice(Advice):
         options = ["--rescue"] if revision == RESCUE else ["--to-revision", str(revision)] * bool(revision)
         options += ["--accept-loss"] * accept_loss
         return invocation.subcommand(shlex.join(["salvage", *self._arguments, *options]))
+
+
+class UndeleteAdvice(Advice):
+    """Advice for an undelete, which must never lead to a rollback of the cluster."""
+
+    naming = "with `--from-backup`"
+    without_data = "Name a snapshot with `--from-backup`, and omit `--from-revision`."
+    alternatives = "choose an earlier revision with `--from-revision`, or use `--from-backup` alone."
+
+    def __init__(self, request: UndeleteRequest) -> None:
+        self._request = request
+
+    def command(self, revision: int | str | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
+        """Return the command that takes the same keys from another revision or backup."""
+        backup = self._request.backup if restore is None else restore
+        request = replace(self._request, revision=revision if isinstance(revision, int) else 0, backup=backup)
+        start = invocation.command("recovery", restore="", needs_key=backup.endswith(".age"))
+        return f"{start} {shlex.join(request.arguments)}"
 
 
 RECOVERY = Advice()

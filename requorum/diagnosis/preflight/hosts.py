@@ -95,6 +95,14 @@ def check_host(
     return problems if restores else problems + check_backup_space(facts, may_have_tail=assumed)
 
 
+def check_can_back_up(facts: HostFacts, backup: PurePosixPath, *, fetches: bool) -> list[Problem]:
+    """Return what prevents a backup of a member that is otherwise left alone."""
+    if facts.machine.uid != 0:
+        return [not_root(facts.name)]
+    problems = _check_backup_location(facts, backup) + check_programs(facts, fetches=fetches)
+    return problems + check_backup_space(facts, may_have_tail=False)
+
+
 def not_root(host: str) -> Problem:
     """Return the problem that commands on a host do not run as root."""
     remedy = "Log in as root, or set `sudo: true` under `ssh` in the inventory."

@@ -162,6 +162,8 @@ class Diagnosis:
     @property
     def acts(self) -> bool:
         """Whether there is something to do, and it may be done."""
+        if self.verdict is Verdict.UNDELETE:
+            return self.may_continue and bool(self.repairs)
         if self.verdict is Verdict.RESTARTABLE:
             return self.may_continue and bool(self.to_start)
         return self.may_continue and self.verdict in (

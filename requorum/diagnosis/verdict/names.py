@@ -20,5 +20,7 @@ class Verdict(str, Enum):
     """The quorum cannot come back. A new cluster must be forced on the survivor."""
     RESTORE = "restore"
     """A new cluster is to start from the snapshot given with `--restore`, or such a restore is to be resumed."""
+    UNDELETE = "undelete"
+    """The cluster accepts writes, and the operator has asked for deleted keys to be brought back."""
     UNPROVEN = "unproven"
     """The facts are incomplete or contradict each other."""

@@ -24,6 +24,7 @@ from requorum.facts.marker import Restore
 from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL
 from requorum.rescued import UNCERTAIN_KEYS
+from requorum.salvage.advice import RECOVERY, Advice
 from requorum.salvage.last_resort import list_uncertain, summarize
 from requorum.salvage.rescue.result import Rescue
 from requorum.salvage.sandbox import OF_ONE_BASE
@@ -36,7 +37,8 @@ _OF_ONE_HOST = ("replay-no-space", "replay-no-memory", "etcd-missing")
 class Replayer:
     """Keeps the sources and the result for one run, which diagnoses the cluster several times."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: Run, advice: Advice = RECOVERY) -> None:
+        self._advice = advice
         self._run, self._cleanup = run, ExitStack()
         self._state: object = None
         self._result: Snapshot | SnapshotError | None = None
@@ -64,6 +66,11 @@ class Replayer:
         if isinstance(self._result, SnapshotError):
             raise self._result
         return self._result
+
+    @property
+    def is_predicted(self) -> bool:
+        """The chosen snapshot has no file until `carry_out` has run."""
+        return self._pending is not None and _needs_etcd(self._pending[1])
 
     def carry_out(self) -> bool:
         """Let etcd load the chosen base and replay any entries, and return whether `choose` has a new answer.
@@ -158,7 +165,9 @@ class Replayer:
     def _open_sources(self, given: Snapshot | None, without: Collection[str] = ()) -> Sources:
         run = self._run
         hosts = [facts for name, facts in run.reached.items() if name not in without]
-        sources = Sources(HostProvider(run.inventory, run.remotes, hosts, run.folder.parent, given), given)
+        provider = HostProvider(run.inventory, run.remotes, hosts, run.folder.parent, given)
+        provider.advice = self._advice
+        sources = Sources(provider, given)
         self._cleanup.callback(sources.close)
         return sources
 
@@ -216,7 +225,13 @@ class Replayer:
                 host = run.remotes[name], run.reached[name], run.inventory.backup.directory
                 try:
                     result = replay(
-                        *host, chosen.base, chosen.entries, chosen.revision, into, key_count=chosen.key_count
+                        *host,
+                        chosen.base,
+                        chosen.entries,
+                        chosen.revision,
+                        into,
+                        key_count=chosen.key_count,
+                        advice=self._advice,
                     )
                 except SnapshotError as error:
                     if error.problem.code not in _OF_ONE_HOST:

@@ -25,7 +25,7 @@ from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless
 from requorum.remote.watch import STALL_SECONDS, watch_read
-from requorum.salvage.advice import RECOVERY
+from requorum.salvage.advice import RECOVERY, Advice
 from requorum.salvage.sandbox import Sandbox, require
 
 _IDLE_MEMORY = 100_000_000
@@ -41,15 +41,16 @@ def replay(
     into: Path,
     *,
     key_count: int | None = None,
+    advice: Advice = RECOVERY,
 ) -> Snapshot:
     """Run `Sandbox.replay` on a host, which keeps the copies in `backup_directory`."""
     require(check_sandbox(facts, "replays the WAL"))
-    return _HostSandbox(remote, facts, backup_directory).replay(base, entries, revision, into, key_count)
+    return _HostSandbox(remote, facts, backup_directory, advice).replay(base, entries, revision, into, key_count)
 
 
 class _HostSandbox(Sandbox):
-    def __init__(self, remote: Remote, facts: HostFacts, parent: PurePosixPath) -> None:
-        super().__init__(facts.name, facts.machine.etcd_version, RECOVERY)
+    def __init__(self, remote: Remote, facts: HostFacts, parent: PurePosixPath, advice: Advice) -> None:
+        super().__init__(facts.name, facts.machine.etcd_version, advice)
         self._remote, self._facts, self._parent = remote, facts, parent
 
     def _write_log(self, wal: BinaryIO, base: Snapshot | None, entries: Iterable[Entry]) -> SandboxLog:

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from requorum import invocation
 from requorum.audit.text import visible
 from requorum.etcd.storage.deletions import DeletionGroup, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
+from requorum.etcd.undelete import UndeleteRequest, quote_key
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
-from requorum.salvage.advice import RECOVERY, Advice
+from requorum.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 
 if TYPE_CHECKING:
     from requorum.salvage.reach import Reach
 
-_SHOWN_BYTES = 200
 _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "
     "If you have one, name it with `--restore SNAPSHOT`."
@@ -35,12 +37,14 @@ def describe_history(
     if not any(one.is_current for one in reaches):
         blocks.append(labelled("warning", _NO_PRESENT))
     if not found:
-        which = f" with the prefix {_quoted(prefix)}" if prefix else ""
+        which = f" with the prefix {quote_key(prefix)}" if prefix else ""
         blocks.append(labelled("deleted", f"No key{which} was deleted in these revisions."))
         if all(one.timeline.first_revision > 1 for one in reaches):
             blocks.append(labelled("next", _OLDER.format(advice.naming)))
     else:
         notes = [f"Returning to a revision undoes every later write, to any key. {advice.safeguard}"]
+        if any(_undelete_command(*one, advice) for one in found[:limit]):
+            notes.insert(0, "An undelete writes only the missing keys, while the cluster keeps serving.")
         if len(found) > limit:
             notes.append(f"This shows {limit} of {len(found)} deletions. Use `--prefix` or `--limit` to see others.")
         blocks.append(labelled("note", *notes))
@@ -71,6 +75,7 @@ def history_fields(
             "keys": group.count,
             "prefix": group.common_prefix.decode(errors="backslashreplace"),
             "by_lease": group.by_lease,
+            "undelete_command": _undelete_command(group, reach, restore, advice),
             "command": _undo_command(group, reach, restore, repeated, advice),
         }
         for group, reach, restore in found[:limit]
@@ -101,6 +106,29 @@ def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repea
     return advice.command(group.before, restore or None, accept_loss=True)
 
 
+def _undelete_command(group: DeletionGroup, reach: Reach, restore: str | None, advice: Advice) -> str:
+    """Return the command that brings only these keys back into the running cluster, if there is one."""
+    if advice is not RECOVERY or restore is None or not reach.is_current or group.by_lease:
+        return ""
+    container = container_of(group.container)
+    if container and container[0] == "namespace":
+        request = UndeleteRequest(namespaces=(_printable_start(container[1]),))
+    elif container:
+        plural_name, _, api_group = container[1].partition(b".")
+        resources = b"/%b/%b/%b/" % (group.container.split(b"/")[1], api_group, plural_name)
+        prefixes = [group.container] + [resources] * (group.common_prefix not in (b"", group.container))
+        request = UndeleteRequest(tuple(map(_printable_start, prefixes)))
+    else:
+        request = UndeleteRequest((_printable_start(group.common_prefix),))
+    if not request.arguments or group.before not in reach.timeline:
+        return ""
+    return UndeleteAdvice(request).command(group.before, restore or invocation.given_snapshot())
+
+
+def _printable_start(key: bytes) -> str:
+    return "".join(takewhile(str.isprintable, key.decode(errors="surrogateescape")))
+
+
 def _range(reach: Reach) -> str:
     first, last = reach.timeline.first_revision, reach.timeline.last_revision
     revisions = f"Revision {first}" if first == last else f"Revisions {first} to {last}"
@@ -117,11 +145,11 @@ def _range(reach: Reach) -> str:
 def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None, advice: Advice) -> str:
     what = plural(group.count, "key")
     if container := container_of(group.container):
-        what = f"The {container[0]} {_quoted(container[1])}, with {what},"
+        what = f"The {container[0]} {quote_key(container[1])}, with {what},"
     elif group.count == 1:
-        what = f"The key {_quoted(group.common_prefix)}"
+        what = f"The key {quote_key(group.common_prefix)}"
     elif group.common_prefix:
-        what += f" with the prefix {_quoted(group.common_prefix)}"
+        what += f" with the prefix {quote_key(group.common_prefix)}"
     when = f"at revision {group.last}" if group.first == group.last else f"in revisions {group.first} to {group.last}"
     if not reach.is_current:
         when += " of the old data"
@@ -138,12 +166,7 @@ def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated:
             "or earlier that belongs only to the old data."
         )
         return f"{line}\n{labelled('undo', text)}"
+    if undelete := _undelete_command(group, reach, restore, advice):
+        line += f"\n{labelled('undelete', f'  {undelete}')}"
     command = _undo_command(group, reach, restore, repeated, advice)
     return f"{line}\n{labelled('undo', f'  {command}')}"
-
-
-def _quoted(key: bytes) -> str:
-    """Return a key on one line and in quotes, with escapes for whatever cannot be printed."""
-    text = key[:_SHOWN_BYTES].replace(b"\\", b"\\\\").replace(b'"', b'\\"').decode(errors="backslashreplace")
-    text = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
-    return f'"{text}"{"..." if len(key) > _SHOWN_BYTES else ""}'

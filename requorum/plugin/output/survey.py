@@ -26,6 +26,7 @@ SLOW_HOST_SECONDS = 1.0
 _MEANINGS = {
     Verdict.HEALTHY: "The cluster has quorum.",
     Verdict.DEGRADED: "The cluster has quorum, but a member has failed.",
+    Verdict.UNDELETE: "The cluster accepts writes, so deleted keys can be brought back.",
     Verdict.RESTARTABLE: "The cluster can be brought back without forcing a new one.",
     Verdict.UNFINISHED: "No new cluster has to be forced, but recovery steps are pending.",
     Verdict.LOST: "Quorum is lost and cannot return by itself.",

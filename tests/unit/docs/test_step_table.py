@@ -21,7 +21,7 @@ PAGE = PROJECT / "docs/reference/steps.md"
 FILES = sorted([*PROJECT.glob("runbook/*.py"), *PROJECT.glob("checks/*.py")])
 WHEN = {
     getattr(api, name): name
-    for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "FROM_SURVIVOR", "LOST", "QUORUM", "RESTORE")
+    for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "FROM_SURVIVOR", "LOST", "QUORUM", "RESTORE", "UNDELETE")
 }
 
 

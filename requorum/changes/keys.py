@@ -1,0 +1,95 @@
+"""Create keys in a running cluster.
+
+Invariant: etcd itself checks that a key is missing, in the transaction that writes it. No key overtakes an earlier one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import cast
+
+from requorum import progress
+from requorum.changes.base import Change, ChangeFailedError, Shell
+from requorum.facts.state.transactions import Pair, create, find_ended_leases, find_existing
+from requorum.remote import Remote
+
+WRITTEN, EXISTS, LEASE_ENDED = "written", "keys that exist now", "keys whose lease has ended"
+TOO_LARGE = "keys that exceed the request limit"
+_OPERATIONS, _REQUEST_BYTES = 128, 1 << 20
+"""These fit etcd's default limits. A cluster with lower ones rejects the request, which is then halved."""
+_TRIP_BATCHES, _TRIP_BYTES = 128, 8 << 20
+
+
+@dataclass(frozen=True)
+class CreateKeys(Change):
+    """Write those of the keys that do not exist, in order."""
+
+    subject: str
+    pairs: Sequence[Pair] = field(repr=False, compare=False)
+    outcomes: dict[bytes, str] = field(repr=False, compare=False)
+    """Receives what has become of each key, even if the change fails later."""
+
+    def describe(self) -> str:
+        return f"etcdctl txn: create the missing keys of {self.subject}"
+
+    def test(self) -> str:
+        raise NotImplementedError
+
+    def act(self) -> str:
+        raise NotImplementedError
+
+    @property
+    def longest_seconds(self) -> float:
+        return 0
+
+    def do(self, shell: Shell) -> bool:
+        remote, pending = cast(Remote, shell), self.pairs
+        operations, size, window = _OPERATIONS, _REQUEST_BYTES, _TRIP_BATCHES
+        with progress.task("Write the keys", self.host, total=len(pending), unit="keys") as task:
+            while pending := [one for one in pending if one.key not in self.outcomes]:
+                task.update(len(self.pairs) - len(pending))
+                batches = list(islice(_batches(pending, operations, size), window))
+                count, error = create(remote, batches)
+                self._record((one.key for batch in batches[:count] for one in batch), WRITTEN)
+                window = min(_TRIP_BATCHES, 2 * count + 1)  # What follows a rejected batch was sent in vain.
+                if count == len(batches):
+                    continue
+                batch, known = batches[count], len(self.outcomes)
+                keys = [one.key for one in batch]
+                if "too large" in error or "larger than max" in error:
+                    if len(batch) == 1:
+                        self._record(keys, TOO_LARGE)
+                    else:
+                        size = sum(one.size for one in batch) // 2
+                    continue
+                if not error:
+                    self._record(keys if len(keys) == 1 else find_existing(remote, keys), EXISTS)
+                elif "lease not found" in error:
+                    ended = find_ended_leases(remote, {one.lease for one in pending}) if keys[1:] else {batch[0].lease}
+                    self._record((one.key for one in pending if one.lease in ended), LEASE_ENDED)
+                elif "too many operations" not in error or len(batch) == 1:
+                    raise ChangeFailedError(error)
+                if len(self.outcomes) == known:  # This also isolates a key that keeps coming and going.
+                    operations = len(batch) // 2
+        return WRITTEN in self.outcomes.values()
+
+    def _record(self, keys: Iterable[bytes], outcome: str) -> None:
+        for key in keys:
+            self.outcomes.setdefault(key, outcome)
+
+
+def _batches(pairs: Iterable[Pair], operations: int, size: int) -> Iterator[list[Pair]]:
+    """Yield the first batches, until they have enough bytes for one round trip."""
+    batch: list[Pair] = []
+    used = total = 0
+    for one in pairs:
+        if batch and (len(batch) >= operations or used + one.size > size):
+            yield batch
+            batch, used, total = [], 0, total + used
+            if total >= _TRIP_BYTES:
+                return
+        batch.append(one)
+        used += one.size
+    yield batch

@@ -1,0 +1,61 @@
+"""Bring deleted keys back into the running cluster (--undelete). Nothing restarts, and no key is overwritten."""
+
+from __future__ import annotations
+
+from requorum.api import (
+    UNDELETE,
+    Cluster,
+    Host,
+    Role,
+    Undelete,
+    action,
+    check_fetched,
+    finish_fetches,
+    note_each,
+    postcondition,
+    precondition,
+    read_revision,
+    record_snapshot,
+    require,
+    save_snapshot,
+    step,
+)
+
+
+@step(25.7, "Save a snapshot before the undelete", on=Role.SURVIVOR, when=UNDELETE, stage="2 backup")
+def test_back_up_before_undelete(host: Host, cluster: Cluster) -> None:
+    """The snapshot also keeps etcd's history for a resumed run."""
+    undelete, snapshot = Undelete(cluster.run), cluster.backup.snapshot("before", host.facts) / "snapshot.db"
+    with precondition("a snapshot can be saved"):
+        require(undelete.check_backup(host.facts))
+    with action("save a snapshot and have it fetched") as executor:
+        save_snapshot(executor, host.etcd, cluster, "before")
+        executor.apply(undelete.remember_backup(host.name, snapshot))
+    with postcondition("the snapshot is readable"):
+        record_snapshot(host.etcd, cluster, "before", read_revision(host, cluster, snapshot))
+
+
+@step(77, "Write the missing keys", on=Role.SURVIVOR, when=UNDELETE, stage="6 finish")
+def test_undelete_keys(host: Host, cluster: Cluster) -> None:
+    """Each transaction requires that its keys do not exist, so a key that a client has just created is left alone."""
+    undelete = Undelete(cluster.run)
+    with action("create the keys that are still missing") as executor:
+        try:
+            executor.apply(undelete.create_keys(host.name))
+        finally:
+            summary = undelete.record_outcomes()
+    with postcondition("etcd has accepted every key that was still missing"):
+        note_each(summary)
+        require(undelete.check_written())
+
+
+@step(77.5, "Finish the undelete", on=Role.SURVIVOR, when=UNDELETE, stage="6 finish")
+def test_finish_undelete(host: Host, cluster: Cluster) -> None:
+    """The snapshot was being fetched while the keys were written."""
+    with action(
+        "finish fetching the snapshot", otherwise="The keys are back. The snapshot is on the host."
+    ) as executor:
+        executor.apply(Undelete(cluster.run).forget_backup(host.name))
+        finish_fetches(executor, cluster.run)
+    with postcondition("the snapshot has a verified archive in the run's directory"):
+        require(check_fetched(cluster.run))
