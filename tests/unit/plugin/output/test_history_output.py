@@ -36,10 +36,20 @@ def test_the_largest_request_comes_first_with_its_command() -> None:
     assert "Revisions 1 to 10 can be restored." in text
     assert (
         'deleted   2 keys with the prefix "/app/" at revision 5.\n'
+        "undelete  requorum recover -i prod.yaml --undelete /app/ --from-revision 4 --from-backup 'old one.db'\n"
         "undo      requorum recover -i prod.yaml --restore 'old one.db' --to-revision 4 --accept-loss\n"
     ) in text
     assert "1 of 3 deletions" in text
     assert "hunter2" not in text
+
+
+@pytest.mark.parametrize(
+    ("key", "option"),
+    [(b"/registry/namespaces/shop", "--undelete-namespace shop"), (b"-a b\n", "'--undelete=-a b'"), (b"\0", "")],
+)
+def test_an_undelete_is_offered_if_it_can_be_typed(key: bytes, option: str) -> None:
+    text = describe_history([reach(put(key), deletion(key))], b"", 10)
+    assert f"prod.yaml {option} --from-revision 2" in text if option else "undelete" not in text
 
 
 def test_a_key_cannot_forge_a_line_or_control_the_terminal() -> None:
