@@ -61,10 +61,13 @@ def is_needed(key: bytes, namespaces: Collection[str]) -> bool:
     return key.startswith(ROOTS) and (not namespace or resource == _SERVICES or _text(namespace) in namespaces)
 
 
-def select_namespace(name: str, old: Mapping[bytes, bytes], now: Mapping[bytes, bytes]) -> Selection:
+def select_namespace(
+    name: str, old: Mapping[bytes, bytes], now: Mapping[bytes, bytes], prefixes: tuple[bytes, ...] = ()
+) -> Selection:
     """Return what to write, given the old and the present values of at least the keys that `is_needed` accepts.
 
-    The selection is empty if the namespace is not among the old keys.
+    The selection is empty if the namespace is not among the old keys. Old keys with one of the `prefixes` are written
+    first, so owners, definitions and volumes among them count as present.
     """
     wanted = name.encode(errors="surrogateescape")
     own = next((key for root in ROOTS if (key := b"%bnamespaces/%b" % (root, wanted)) in old), None)
@@ -79,7 +82,8 @@ def select_namespace(name: str, old: Mapping[bytes, bytes], now: Mapping[bytes, 
         command = invocation.history_command(_text(own))
         remedy = f"Use a revision or a backup from before its deletion began. This prints that revision:\n  {command}"
         return Selection(refusals=(Problem("namespace-was-terminating", "", summary, remedy),))
-    return _Namespace(own, old, now).select()
+    returning = {key: old[key] for key in old if key.startswith(prefixes) and key != own and not _path(key).namespace}
+    return _Namespace(own, old, {**returning, **now}).select()
 
 
 class _Namespace:

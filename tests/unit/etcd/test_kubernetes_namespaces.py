@@ -124,3 +124,8 @@ def test_protobuf_is_decoded() -> None:
     assert (found.uid, found.owners) == ("uid", (Owner("Cart", "c", "owner", True),))
     assert found.addresses == {"cluster IP 10.0.0.1", "node port 30001"}
     assert [read_object(one) for one in (value[:-1], b"[]", b'{"metadata": 1}', b"")] == [None] * 4
+
+
+def test_an_owner_that_the_same_run_brings_back_counts_as_present() -> None:
+    old = {b"/registry/namespaces/shop": stored("", "T/t"), b"/registry/a.io/ts/t": stored("T/t")}
+    assert namespaces.select_namespace("shop", old, {}, (b"/registry/a.io/",)).keys == (b"/registry/namespaces/shop",)
