@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 from requorum.etcd.storage.errors import DataError
 
@@ -41,6 +42,7 @@ class Message:
         return found[-1] if found else b""
 
 
+@lru_cache(maxsize=4096)  # Tags, sizes and revisions repeat from one record to the next.
 def as_varint(value: int) -> bytes:
     """Encode a non-negative number as a varint."""
     out = bytearray()
