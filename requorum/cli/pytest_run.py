@@ -68,8 +68,7 @@ Changes nothing.
     "recover": """\
 recover the cluster, or resume a recovery
 
-Recover the cluster. Shows what will happen and asks before the first change.
-If the run is interrupted, repeat the command to resume.
+Recover the cluster. Asks before the first change. Repeat it to resume.
 
   requorum recover -i prod.yaml
   requorum recover -i prod.yaml --lost etcd-1 --lost etcd-2 --confirm prod
@@ -124,7 +123,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     parser.add_argument(
         "--allow-untested-version",
         action="store_true",
-        help="allow changes to an etcd newer than those rehearsed",
+        help=argparse.SUPPRESS if name == "recover" else "allow changes to an etcd newer than those rehearsed",
     )
     if name == "recover":
         parser.add_argument("--preconditions", action="store_true", help="only check the preconditions; change nothing")
@@ -144,12 +143,13 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         for option, (metavar, text) in OPTIONS.items():
             shown = argparse.SUPPRESS if name == "abort" else text
             parser.add_argument(f"--{option}", action="append", metavar=metavar, help=shown)
-    rare = ("accept-difference", "accept-no-auth", "fence")  # A refusal prints these.
+    rare = ("accept-difference", "accept-failover", "accept-no-auth", "fence")  # A refusal prints these.
     common = tuple(flag for flag in FLAGS if flag not in rare)
     _add_decisions(parser, listed={"check": (), "abort": ("lost", "fence")}.get(name, common))
     if name in ("recover", "abort"):
         parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
-        parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
+        text = argparse.SUPPRESS if name == "recover" else "break the host locks of a run whose machine is dead"
+        parser.add_argument("--break-lock", metavar="RUN", help=text)  # A refusal prints this too.
     parser.set_defaults(pytest_arguments=[], tests=_TESTS[name], prometheus=None, keep=None)
 
 

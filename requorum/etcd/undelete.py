@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 
 UNDELETE_OPTION = "undelete"
@@ -11,7 +10,7 @@ OPTIONS = {
     "undelete": ("PREFIX", "bring back the deleted keys with this prefix"),
     "undelete-namespace": ("NAME", "bring back this Kubernetes namespace"),
     "from-revision": ("N", "take those keys from revision N"),
-    "from-backup": ("SNAPSHOT", "take those keys from this snapshot or backup"),
+    "from-backup": ("BACKUP", "take those keys from this snapshot or backup"),
 }
 
 
@@ -34,7 +33,7 @@ class UndeleteRequest:
     @property
     def subject(self) -> str:
         """The prefixes and namespaces, for a sentence."""
-        prefixes = (f"the prefix {quote_key(os.fsencode(one))}" for one in self.prefixes)
+        prefixes = (f"the prefix {quote_key(one.encode(errors='surrogateescape'))}" for one in self.prefixes)
         return ", ".join((*prefixes, *(f"the namespace {one}" for one in self.namespaces)))
 
     @property

@@ -63,7 +63,10 @@ def test_only_the_missing_keys_come_back(labs: Labs, tmp_path: Path) -> None:
         _expect(resumed, "recovered", "brought back: 253.", 'exist now: 1 ("/app/c")', "lease has ended: 2")
         assert "replay" not in resumed.journal.read_text()
         expected = {key: old[key] for key in old.keys() - {b"/app/m", b"/app/n"}}
-        assert {key: one.value for key, one in client.read_all().items()} == expected | {b"/app/c": b"newer", b"/later": b"kept"}
+        assert {key: one.value for key, one in client.read_all().items()} == expected | {
+            b"/app/c": b"newer",
+            b"/later": b"kept",
+        }
     assert "/app/l" in lab.etcdctl("etcd-0", f"lease timetolive --keys {leases[b'/app/l']:x}").stdout
     _expect(run(lab, *options), "healthy", "no key to bring back")
 
