@@ -132,17 +132,19 @@ class Undelete(Procedure):
 
         request, work = self._request, self._work
         now = self._old_keys.read_live(facts, values=bool(request.namespaces))
+        prefixes = tuple(map(os.fsencode, request.prefixes))
         keys: list[bytes] = []
         problems: list[Problem] = []
         for name in request.namespaces:
-            chosen = select_namespace(name, *({key: one.value for key, one in side.items()} for side in (old, now)))
+            before, present = ({key: one.value for key, one in side.items()} for side in (old, now))
+            chosen = select_namespace(name, before, present, prefixes)
             keys += chosen.keys
             work.outcomes.update(chosen.left_out)
             work.warnings += (f"{one.summary} {one.remedy}" for one in chosen.warnings)
             problems += chosen.refusals or ([] if chosen.keys else [self._no_match(f"no namespace {name}")])
         in_namespaces = {*keys, *work.outcomes}
         prefixed: set[bytes] = set()
-        for prefix in map(os.fsencode, request.prefixes):
+        for prefix in prefixes:
             prefixed.update(matches := [key for key in old if key.startswith(prefix)])
             problems += [] if matches else [self._no_match(f"no key with the prefix {quote_key(prefix)}")]
         keys = [*sorted(prefixed - in_namespaces), *keys]  # A prefix may name a definition that a namespace needs.

@@ -195,7 +195,7 @@ def assert_outcome(done: Done, *, exit: int, outcome: str, verdict: str, says: I
     assert found == (outcome, exit, verdict, ""), done.output
     assert (f"\nverdict   {verdict}" in f"\n{done.output}") == bool(verdict), done.output
     heading = "SKIPPED" if exit == 5 else _HEADINGS.get(outcome, outcome.upper())
-    if outcome == "recovered" and "This run will repair cluster" in done.flat:
+    if outcome == "recovered" and (verdict == "undelete" or "This run will repair cluster" in done.flat):
         heading = "REPAIRED"
     elif outcome == "recovered" and verdict == "restore":
         heading = "RESTORED"

@@ -12,7 +12,7 @@ import pytest
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.killed_runs import started
 from tests.rehearsal.runbook_runs import HANGS, Done, _in_base64, assert_outcome, folders, left_behind, run
-from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, enable_auth
+from tests.rehearsal.test_hazards_users import BY_PASSWORD, EXPORTED, ROOT, enable_auth, with_auth
 
 pytestmark = pytest.mark.full
 
@@ -61,7 +61,7 @@ def test_only_the_missing_keys_come_back(labs: Labs, tmp_path: Path) -> None:
             process.send_signal(signal.SIGCONT)
             resumed = Done(process.wait(HANGS), output.read_text(), max(folders(lab)), 0)
         _expect(resumed, "recovered", "brought back: 253.", 'exist now: 1 ("/app/c")', "lease has ended: 2")
-        assert "replay" not in resumed.journal.read_text()
+        assert f"Source: {lab.host('etcd-0').name}:/backup/etcd-snapshot-before" in resumed.flat
         expected = {key: old[key] for key in old.keys() - {b"/app/m", b"/app/n"}}
         assert {key: one.value for key, one in client.read_all().items()} == expected | {
             b"/app/c": b"newer",
@@ -77,8 +77,7 @@ def test_only_the_missing_keys_come_back(labs: Labs, tmp_path: Path) -> None:
 
     lab.etcdctl("etcd-0", "del --prefix /app/")
     enable_auth(lab)
-    login = tmp_path / "login.yaml"
-    login.write_text(lab.inventory_path.read_text().replace("\netcd:\n", f"\netcd:\n  auth: {BY_PASSWORD}\n"))
+    login = with_auth(lab, tmp_path, BY_PASSWORD)
     options = "--undelete=/app/", f"--from-backup={lab.host('etcd-0').name}:/root/old.db"
     lab.run("etcd-2", "systemctl stop etcd")
     _expect(run(lab, *options, inventory=login, beside=EXPORTED), "recovered", "brought back: 254.")

@@ -48,7 +48,8 @@ def test_the_largest_request_comes_first_with_its_command() -> None:
     [(b"/registry/namespaces/shop", "--undelete-namespace shop"), (b"-a b\n", "'--undelete=-a b'"), (b"\0", "")],
 )
 def test_an_undelete_is_offered_if_it_can_be_typed(key: bytes, option: str) -> None:
-    text = describe_history([reach(put(key), deletion(key))], b"", 10)
+    terminating = put(key, b'{"metadata": {"deletionTimestamp": "now"}}')
+    text = describe_history([reach(put(key), *[terminating] * (b"shop" in key), deletion(key))], b"", 10)
     assert f"prod.yaml {option} --from-revision 2" in text if option else "undelete" not in text
 
 
