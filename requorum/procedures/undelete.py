@@ -93,7 +93,8 @@ class Undelete(Procedure):
             )
             problem = Problem("undelete-not-writable", "", f"No keys can be brought back now. {reason}", remedy)
             refusal = Diagnosis(Verdict.UNPROVEN, found.proof, settling=found.settling, down=found.down)
-            return refusal.refused([problem])
+            denials = [one for one in found.problems if "auth" in one.code.split("-")]  # The cluster may be healthy.
+            return refusal.refused(denials or [problem])
         members = tuple(name for name in found.members if self.run.reached[name].api.is_healthy)
         facts = self.run.reached[members[0]]  # not the leader, so that an election does not void an approved plan
         found = Diagnosis(Verdict.UNDELETE, found.proof[:1], survivor=facts.name, members=members)

@@ -354,7 +354,7 @@ def test_model_reaches_every_verdict_and_every_kind_of_recovery() -> None:
     rng = random.Random(1)
     cases = [(w.inventory, survey(w, quorums)) for state in states(3, 2) for w, quorums in worlds(state, rng, 3)]
     found = [diagnose(given, read) for given, read in cases]
-    assert {one.verdict for one in found} == set(Verdict) - {Verdict.RESTORE}  # never without a snapshot
+    assert {one.verdict for one in found} == set(Verdict) - {Verdict.RESTORE, Verdict.UNDELETE}  # only on request
     # The invariants about starts would pass vacuously if no plan started a member.
     assert any(one.acts and one.to_start for one in (diagnose(given, with_starts(read)) for given, read in cases))
     assert {one.verdict for one in found if one.acts} == {Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED}
