@@ -18,6 +18,7 @@ from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.kubernetes_namespaces import ROOTS, is_needed
 from requorum.etcd.undelete import UndeleteRequest
 from requorum.facts.host import HostFacts
+from requorum.facts.state.key_pages import page_bytes
 from requorum.facts.state.transactions import Pair, prefix_end, read_range
 from requorum.problems import Problem
 from requorum.remote import RemoteError, harmless
@@ -66,7 +67,9 @@ class OldKeys:
         """Return the keys that a member serves at a revision, or now. Raises RemoteError."""
         remote = self._run.remotes[facts.name]
         if self._bounds is None:
-            self._bounds = page_bounds(remote, facts) if database_bytes(facts) > _ONE_PAGE else []
+            size = database_bytes(facts)
+            joined = max(1, _ONE_PAGE // page_bytes(size))  # Each page costs a round trip and a start of etcdctl.
+            self._bounds = page_bounds(remote, facts)[joined - 1 :: joined] if size > _ONE_PAGE else []
         return self._wanted(
             one
             for prefix in self._ranges

@@ -72,7 +72,8 @@ def _from_protobuf(value: bytes) -> StoredObject:
 def _from_json(value: bytes) -> StoredObject:
     body = json.loads(value)
     metadata, kind = body["metadata"], body.get("kind") if body.get("apiVersion", "v1") == "v1" else ""
-    service, claim = (body.get("spec", {}) if kind == one else {} for one in ("Service", "PersistentVolumeClaim"))
+    service = body.get("spec", {}) if kind == "Service" else {}
+    claim = body.get("spec", {}) if kind == "PersistentVolumeClaim" else {}
     owners = tuple(
         Owner(str(one["kind"]), str(one["name"]), str(one["uid"]), bool(one.get("controller")))
         for one in metadata.get("ownerReferences") or ()
