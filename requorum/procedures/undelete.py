@@ -129,7 +129,7 @@ class Undelete(Procedure):
 
     def _select(self, facts: HostFacts, old: Keys) -> list[Problem]:
         """Decide on each old key, and return the reasons to refuse."""
-        from requorum.etcd.storage.kubernetes_namespaces import select_namespace
+        from requorum.etcd.storage.kubernetes_namespaces import VOLUMES, select_namespace
 
         request, work = self._request, self._work
         now = self._old_keys.read_live(facts, values=bool(request.namespaces))
@@ -149,6 +149,8 @@ class Undelete(Procedure):
             prefixed.update(matches := [key for key in old if key.startswith(prefix)])
             problems += [] if matches else [self._no_match(f"no key with the prefix {quote_key(prefix)}")]
         keys = [*sorted(prefixed - in_namespaces), *keys]  # A prefix may name a definition that a namespace needs.
+        if request.namespaces:  # Otherwise, the order of the names already puts claims first.
+            keys.sort(key=lambda key: key.startswith(VOLUMES))
         ended = find_ended_leases(self.run.remotes[facts.name], {old[key].lease for key in keys if key not in now})
         for key in keys:
             if key in now or old[key].lease in ended:

@@ -15,6 +15,8 @@ from requorum.etcd.storage.kubernetes_objects import Owner, is_terminating, poss
 from requorum.problems import Problem
 
 ROOTS = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/")
+VOLUMES = tuple(root + b"persistentvolumes/" for root in ROOTS)
+"""These must be written after their claims. Kubernetes may delete the data of a volume whose claim it cannot find."""
 
 EVENT = "events"
 CONTROLLED = "pods that their controller re-creates if it needs them"
@@ -67,7 +69,7 @@ def select_namespace(
     """Return what to write, given the old and the present values of at least the keys that `is_needed` accepts.
 
     The selection is empty if the namespace is not among the old keys. Old keys with one of the `prefixes` are written
-    first, so owners, definitions and volumes among them count as present.
+    too, so owners, definitions and volumes among them count as present.
     """
     wanted = name.encode(errors="surrogateescape")
     own = next((key for root in ROOTS if (key := b"%bnamespaces/%b" % (root, wanted)) in old), None)

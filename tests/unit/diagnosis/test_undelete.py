@@ -37,9 +37,9 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
 
-    def examined(hosts: list[HostFacts], *prefixes: str) -> Run:
+    def examined(hosts: list[HostFacts], *prefixes: str, namespaces: tuple[str, ...] = ()) -> Run:
         run = Run("plan", inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
-        run.local_state[UNDELETE_OPTION] = UndeleteRequest(prefixes, revision=7)
+        run.local_state[UNDELETE_OPTION] = UndeleteRequest(prefixes, namespaces, revision=7)
         inspection.examine(run)
         return run
 
@@ -86,3 +86,12 @@ def test_a_key_that_etcd_rejects_fails_the_step(examine: Examine) -> None:
     assert change.pairs == KEYS[7][:1]
     change.outcomes[b"/a/1"] = TOO_LARGE
     assert [one.code for one in undelete.check_written()] == ["undelete-too-large"]
+
+
+def test_a_volume_is_written_after_its_claim(examine: Examine, monkeypatch: pytest.MonkeyPatch) -> None:
+    names = "storageclasses/fast", "namespaces/shop", "persistentvolumeclaims/shop/data", "persistentvolumes/disk"
+    keys = [f"/registry/{name}" for name in names]
+    monkeypatch.setitem(KEYS, 7, [Pair(key.encode(), b'{"metadata": {}}') for key in keys])
+    [change] = Undelete(examine(HEALTHY, keys[-1], keys[0], namespaces=("shop",))).create_keys(HEALTHY[0].name)
+    assert isinstance(change, CreateKeys)
+    assert change.pairs == KEYS[7]
