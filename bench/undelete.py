@@ -24,16 +24,12 @@ _PREFIX, _VALUE_BYTES, _BATCH = "/deleted/", 1000, 128
 
 
 class Bench:
-    """A lab with keys that each leg deletes and brings back."""
+    """A lab in which each leg writes the same keys, deletes them and brings them back."""
 
     def __init__(self, lab: Lab, keys: int, reports: Path) -> None:
         self._lab, self._host, self._reports = lab, lab.hosts[0], reports
         pairs = [(f"{_PREFIX}{at:08}".encode(), os.urandom(_VALUE_BYTES // 2).hex().encode()) for at in range(keys)]
-        self._values = dict(pairs)
-        with closing(lab.client(self._host)) as client:
-            for at in range(0, keys, _BATCH):
-                client.put_all(pairs[at : at + _BATCH])
-            self._revision = str(client.revision())
+        self._pairs, self._values, self._revision = pairs, dict(pairs), ""
 
     def check(self) -> float:
         """Return the seconds of one `requorum check`."""
@@ -45,14 +41,19 @@ class Bench:
 
     def requorum(self) -> Leg:
         """Measure `requorum recover --undelete`."""
-        options = ("--confirm", self._lab.record.spec.name, "--undelete", _PREFIX, "--from-revision", self._revision)
-        return self._leg(lambda: self._run("recover", *options))
+        options = ("--confirm", self._lab.record.spec.name, "--undelete", _PREFIX, "--from-revision")
+        return self._leg(lambda: self._run("recover", *options, self._revision))
 
     def _run(self, *arguments: str) -> Timed:
         where = ("-i", str(self._lab.inventory_path), "--reports", str(self._reports))
         return timed([sys.executable, "-m", "requorum", *arguments, *where])
 
     def _leg(self, undelete: Callable[[], Timed]) -> Leg:
+        self._lab.restore("whole")  # or the database would grow with every leg
+        with closing(self._lab.client(self._host)) as client:
+            for at in range(0, len(self._pairs), _BATCH):
+                client.put_all(self._pairs[at : at + _BATCH])
+            self._revision = str(client.revision())
         self._lab.etcdctl(self._host, "del", "--prefix", _PREFIX)
         load, done = settle(), undelete()
         with closing(self._lab.client(self._host)) as client:
