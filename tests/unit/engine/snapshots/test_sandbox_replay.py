@@ -14,6 +14,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT, write_sandbox_log
 from requorum.remote import Remote
+from requorum.salvage.advice import Advice
 from tests.unit.builders import facts
 
 PUT, V2_PUT, ADD_MEMBER_9 = b"\x22\x03\x0a\x01k", b"\x12\x03PUT\x1a\x02/k", b"\x10\x00\x18\x09"
@@ -48,5 +49,5 @@ def test_the_host_needs_room_for_the_copies(disk: int, memory: int, codes: list[
 @pytest.mark.parametrize(("revision", "keys", "differs"), [(9, 4, False), (9, None, False), (8, 4, True), (9, 0, True)])
 def test_the_result_must_equal_the_prediction(revision: int, keys: int | None, differs: bool) -> None:
     result = Snapshot("result", size=1, sha256="", revision=9, key_count=4)
-    sandbox = _HostSandbox(cast(Remote, None), facts(0), BACKUP)
+    sandbox = _HostSandbox(cast(Remote, None), facts(0), BACKUP, Advice())
     assert [one.code for one in sandbox.check_result(result, revision, keys)] == ["replay-differs"] * differs
