@@ -61,7 +61,7 @@ _MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}
 
 def build_parser() -> Parser:
     """Return the parser of the whole command line."""
-    parser = Parser(prog="requorum", description="Recover an etcd cluster that has lost quorum.", epilog=_EPILOG)
+    parser = Parser(prog="requorum", description="Recover etcd clusters and their data.", epilog=_EPILOG)
     parser.add_argument("--version", action="version", version=f"requorum {__version__}")
     subparsers = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     for name, module in COMMANDS.items():

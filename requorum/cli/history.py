@@ -18,7 +18,7 @@ from requorum.parsing.identity import parse_identity_paths
 
 _DETAILS = """\
 Show the revisions that the members' WALs and the snapshots can restore, and
-the largest deletions, each with the command that returns to just before it.
+the largest deletions, each with the commands that undo it.
 Needs no quorum, changes nothing, and prints no values."""
 _EXAMPLES = """\
 exit codes:
