@@ -95,7 +95,7 @@ class Filled:
                 key = sizes.key(number)
                 if [one.value for one in client.read_all(prefix=key).values()] != [sizes.value(number)]:
                     wrong.append(f"{host.name} lacks {key.decode()}, or has another value")
-        if with_hash and (found := self._hash(host, self.content.revision)) != self.content.hash:
+        if with_hash and (found := self.hash_at(host, self.content.revision)) != self.content.hash:
             wrong.append(
                 f"{host.name} has the hash {found} at revision {self.content.revision}, not {self.content.hash}"
             )
@@ -147,7 +147,7 @@ class Filled:
         first = lab.hosts[0]
         with closing(lab.client(first, self.patience)) as client:
             revision = client.revision()
-            hashed, database_bytes = self._hash(first, revision), client.database_bytes()
+            hashed, database_bytes = self.hash_at(first, revision), client.database_bytes()
         # A clean stop writes the commit index. The first member stops first, so its database is ahead of no WAL.
         for host in lab.hosts:
             lab.run(host, "systemctl stop etcd", timeout=self.patience)
@@ -190,7 +190,8 @@ class Filled:
         state.write_atomically(part / "content.json", json.dumps(asdict(content)) + "\n")
         part.rename(self.directory)
 
-    def _hash(self, host: Host, revision: int) -> int | None:
+    def hash_at(self, host: Host, revision: int) -> int | None:
+        """Return a member's hash of the keys up to a revision. etcd 3.2 has none."""
         if self.version.startswith("3.2."):
             return None
         arguments = f"--command-timeout={self.patience:.0f}s endpoint hashkv --rev {revision} -w json"

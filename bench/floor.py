@@ -13,8 +13,8 @@ SCRIPT = Path(__file__).with_name("floor.sh")
 
 
 def recover(lab: Lab, survivor: Host, *, serves_snapshot: bool) -> Timed:
-    """Recover the lab with the bare commands. Raises LabError if they fail."""
-    joiners = [host.name for host in lab.hosts if host != survivor]
+    """Recover the hosts that have power with the bare commands. Raises LabError if they fail."""
+    joiners = [host.name for host in lab.hosts if host != survivor and lab.is_on(host)]
     return run_script(lab, SCRIPT, "snapshot" if serves_snapshot else "copy", survivor.name, *joiners)
 
 

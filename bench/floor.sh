@@ -3,7 +3,7 @@
 # start, a restart without the flag, and the joins. Hosts work in parallel wherever etcd allows it, each over one shared
 # SSH connection. Nothing is inspected, fetched, compared or recorded.
 #
-# usage: floor.sh SSH_CONFIG snapshot|copy SURVIVOR JOINER...
+# usage: floor.sh SSH_CONFIG snapshot|copy SURVIVOR [JOINER...]
 # The names are those of SSH_CONFIG. `copy` is for a survivor that has restarted without a quorum and serves no snapshot.
 set -euo pipefail
 config=$1 backup=$2 survivor=$3
@@ -65,6 +65,7 @@ phase "restart without --force-new-cluster"
 on "$survivor" 'rm $drop_in/force.conf
 systemctl daemon-reload
 systemctl restart etcd'
+[ $# -gt 0 ] || on "$survivor" 'retry ctl endpoint health > /dev/null'
 
 for joiner; do
   phase "add $joiner"

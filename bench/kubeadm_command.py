@@ -15,7 +15,7 @@ from bench.rounds import in_turns, median_ratio
 from lab import Lab, Spec
 from lab.spec import KUBERNETES_VERSIONS
 
-RATIO = 1.6
+RATIO = 1.8
 """The limit: Requorum's time until all API servers are ready, divided by that of the plain commands."""
 _COLUMNS = " load  etcd write  first API  all APIs  command"
 

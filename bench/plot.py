@@ -33,7 +33,7 @@ def draw(sizes: Sequence[tuple[str, Mapping[str, Figure]]], path: Path) -> None:
                 size if name == "memory" else f"{size}\n{found[name].ratio:.2f} ×"  # its target is not a ratio
                 for size, found in sizes
             ]
-            axes.set_xticks(range(len(sizes)), labels)
+            axes.set_xticks(range(len(sizes)), [label.replace(", ", ",\n") for label in labels])
             axes.set_title(f"{figures[0].title} ({figures[0].unit})", loc="left", fontweight="bold")
             axes.margins(y=0.12)
             axes.spines[["top", "right"]].set_visible(False)

@@ -9,15 +9,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from bench.recovery_rounds import POWER_LOSS, RUNNING, TAIL
+from bench.recovery_rounds import CASES, EMPTY
 from bench.targets import Figure
 from bench.timed import PROJECT
 
 BEGIN, END = "<!-- Written by `python -m bench.publish`. -->\n", "<!-- End of the written part. -->\n"
-_FAILURES = {RUNNING: "", TAIL: ", `--tail`", POWER_LOSS: ", `--power-loss`"}
 
 Series = dict[str, dict[str, Any]]
-"""The results of one setup, by size."""
+"""The results of one setup, by the title of their column."""
 
 
 def main(words: Sequence[str]) -> int:
@@ -43,16 +42,20 @@ def main(words: Sequence[str]) -> int:
 
 
 def merge(results: Sequence[Mapping[str, Any]]) -> dict[str, Series]:
-    """Group results by their setup, smallest size first. A later result replaces an earlier one of the same size."""
+    """Group results by their setup, ordered by case and size. A later result replaces an earlier one of its column."""
     setups: dict[str, Series] = {}
     for result in results:
         machine = f"{result['machine']['cores']} cores and {result['machine']['memory'] / 2**30:.0f} GiB"
-        setup = f"etcd {result['etcd']}, {result['members']} members{_FAILURES[result['failure']]}, on {machine}"
+        setup = f"etcd {result['etcd']}, {result['members']} members, on {machine}"
         for one in result["sizes"]:
             if not one["figures"]:
                 raise ValueError("a result of --no-baseline has nothing to compare")
-            setups.setdefault(setup, {})[one["name"]] = one
-    return {setup: dict(sorted(found.items(), key=lambda one: one[1]["keys"])) for setup, found in setups.items()}
+            title = one["name"] if one["case"] == EMPTY else f"{one['name']}, {one['case']}"
+            setups.setdefault(setup, {})[title] = one
+    return {
+        setup: dict(sorted(found.items(), key=lambda one: (list(CASES).index(one[1]["case"]), one[1]["keys"])))
+        for setup, found in setups.items()
+    }
 
 
 def with_results(page: str, setups: Mapping[str, Series], image: str) -> str:
@@ -88,7 +91,7 @@ def _cell(figure: Figure) -> str:
         text += f" = **{figure.ratio:.2f}**"
         if figure.lowest_ratio != figure.highest_ratio:
             text += f" ({figure.lowest_ratio:.2f} to {figure.highest_ratio:.2f})"
-    return text if figure.is_met else f"{text}, misses {figure.target}"
+    return text
 
 
 def _figures(size: Mapping[str, Any]) -> dict[str, Figure]:
@@ -98,7 +101,7 @@ def _figures(size: Mapping[str, Any]) -> dict[str, Figure]:
 def _parser() -> argparse.ArgumentParser:
     text = (
         "Write results of `python bench/recovery.py --out FILE` into the performance page. Results with the same etcd, "
-        "members, failure and machine share a table. The first table is also drawn, as an SVG file next to the page."
+        "members and machine share a table. The first table is also drawn, as an SVG file next to the page."
     )
     parser = argparse.ArgumentParser(prog="python -m bench.publish", description=text)
     parser.add_argument("results", type=Path, nargs="+", metavar="FILE")

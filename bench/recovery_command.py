@@ -6,8 +6,6 @@ import argparse
 import os
 import shutil
 import statistics
-import subprocess
-import sys
 from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -16,14 +14,15 @@ from typing import Any
 from bench import command, evidence, runbook, sizes, targets
 from bench.command import print_table, say
 from bench.filled import Filled, etcd_version
-from bench.recovery_rounds import POWER_LOSS, RUNNING, TAIL, Bench, RecoveryLeg
+from bench.recovery_rounds import BUMP, CASES, DEAD, EMPTY, POWER_LOSS, TAIL, Bench, RecoveryLeg
 from bench.rounds import in_turns
 from bench.targets import Figure
-from bench.timed import PROJECT
 from lab import Lab, Spec, state
 from lab.spec import FETCHED_VERSIONS, RELEASES
 
 SIZES = ("200", "200MB", "2GB")
+SMALL_CASES = (DEAD, BUMP)
+"""These cases measure waits, so by default they run only with the smallest size."""
 OUTLINE = 1.0
 """The limit of the seconds that --collect-only adds to pytest's startup."""
 
@@ -36,28 +35,29 @@ def main(words: Sequence[str]) -> int:
 
 def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     evidence.prepare(folder)
-    # An installed package has its bytecode, so the first round must not pay for compiling.
-    subprocess.run([sys.executable, "-m", "compileall", "-q", "requorum"], cwd=PROJECT, check=False)
+    runbook.prepare()
+    if arguments.against:
+        runbook.prepare(arguments.against)
     etcd = arguments.etcd if arguments.etcd in ("", *FETCHED_VERSIONS) else str(Path(arguments.etcd).absolute())
     lab = Lab.up(Spec(name=arguments.name, members=arguments.members, etcd=etcd, release=arguments.release), say=say)
     result: dict[str, Any] = {
         "etcd": etcd_version(lab),
         "members": arguments.members,
-        "failure": arguments.failure,
         "machine": {"cores": os.cpu_count(), "memory": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")},
         "sizes": [],
     }
-    for size in arguments.sizes:
-        say(f"\n== {size.name}, etcd {result['etcd']} ==")
-        bench = Bench(Filled(lab, size, say), command.reports_directory(arguments, folder), arguments.failure)
-        result["sizes"].append(_Session(bench, arguments).measure())
-        command.write_result(arguments, result)  # after each size, because a later one may fail
+    for case in arguments.cases:
+        for size in arguments.sizes or map(sizes.parse, SIZES[:1] if case in SMALL_CASES else SIZES):
+            say(f"\n== {size.name}, {case}, etcd {result['etcd']} ==")
+            bench = Bench(Filled(lab, size, say), command.reports_directory(arguments, folder), case)
+            result["sizes"].append(_Session(bench, arguments, folder).measure())
+            command.write_result(arguments, result)  # after each size, because a later one may fail
     if arguments.no_baseline:
         return 0
-    say(f"\n{'':46}{'bare':>10}{'Requorum':>12}{'ratio':>8}  target")
+    say(f"\n{'':57}{'bare':>10}{'Requorum':>12}{'ratio':>8}  target")
     for one in result["sizes"]:
         for figure in one["figures"]:
-            say(f"{one['name']:>10}  {_format(Figure(**figure))}")
+            say(f"{one['case']:11}{one['name']:>10}  {_format(Figure(**figure))}")
     is_met = all(figure["is_met"] for one in result["sizes"] for figure in one["figures"])
     if small := [one for one in result["sizes"] if one["sealing_seconds"]]:
         is_met &= _measure_overheads(lab, small[0], result)
@@ -66,40 +66,65 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
 
 
 class _Session:
-    """The rounds of one size."""
+    """The rounds of one case and size."""
 
-    def __init__(self, bench: Bench, arguments: argparse.Namespace) -> None:
+    def __init__(self, bench: Bench, arguments: argparse.Namespace, folder: Path) -> None:
         self._bench, self._arguments, self._size = bench, arguments, bench.filled.size
         self._sealing: list[float] = []
+        self._other_bench = Bench(bench.filled, folder / "other-reports", bench.case)
+        self._other_legs: list[RecoveryLeg] = []
 
     def measure(self) -> dict[str, Any]:
         """Run the rounds, print each leg and the steps, and return the numbers."""
         count = self._arguments.rounds
         numbers: dict[str, Any]
         if self._arguments.no_baseline:
-            legs = [self._runbook() for _ in range(count)]
+            legs = [self._checkouts() for _ in range(count)]
             numbers = {"rounds": [{"runbook": asdict(one)} for one in legs], "figures": []}
         else:
-            rounds = list(in_turns(self._floor, self._runbook, count))
+            rounds = list(in_turns(self._floor, self._checkouts, count))
             legs = [one.runbook for one in rounds]
-            figures = targets.figures(self._size, rounds)
+            figures = targets.figures(self._size, rounds, self._bench.case)
             numbers = {"rounds": [asdict(one) for one in rounds], "figures": [asdict(one) for one in figures]}
             bare = min((one.floor for one in rounds), key=lambda one: one.seconds)
             print_table(f"The bare commands at {self._size.name}, in their quickest round:", bare.spent)
         ours = min(legs, key=lambda one: one.seconds)
         print_table(f"Requorum at {self._size.name}, in its quickest round:", ours.spent)
+        if self._other_legs:
+            numbers["against"] = [asdict(one) for one in self._other_legs]
+            _compare(legs, self._other_legs)
         content = self._bench.filled.content
         say(
             f"{content.keys:,} keys, database {content.database_bytes / 1e6:.0f} MB, WAL {content.wal_bytes / 1e6:.0f} MB"
         )
-        return {"name": self._size.name, **asdict(content), "sealing_seconds": self._sealing, **numbers}
+        return {
+            "name": self._size.name,
+            "case": self._bench.case,
+            **asdict(content),
+            "sealing_seconds": self._sealing,
+            **numbers,
+        }
 
     def _floor(self) -> RecoveryLeg:
         return _shown("bare", self._bench.floor())
 
+    def _checkouts(self) -> RecoveryLeg:
+        """Return this checkout's leg. The checkout of `--against` runs too, and goes first in every other round."""
+        if len(self._other_legs) % 2:
+            self._other()
+            return self._runbook()
+        leg = self._runbook()
+        if self._arguments.against:
+            self._other()
+        return leg
+
+    def _other(self) -> None:
+        self._other_legs.append(_shown("other", self._other_bench.runbook(self._arguments.against)))
+        shutil.rmtree(self._other_bench.reports)
+
     def _runbook(self) -> RecoveryLeg:
         leg = _shown("Requorum", self._bench.runbook())
-        if not targets.is_large(self._size):
+        if self._bench.case not in SMALL_CASES and not targets.is_large(self._size):
             self._sealing.append(evidence.seconds(self._bench.reports))
         if self._arguments.reports is None:
             shutil.rmtree(self._bench.reports)  # it has copies of the data
@@ -117,6 +142,17 @@ def _shown(who: str, leg: RecoveryLeg) -> RecoveryLeg:
     if leg.data_errors:
         say(f"{'':10}{len(leg.data_errors)} errors in the members' data, such as: {leg.data_errors[0]}")
     return leg
+
+
+def _compare(ours: Sequence[RecoveryLeg], others: Sequence[RecoveryLeg]) -> None:
+    print_table("The other checkout, in its quickest round:", min(others, key=lambda one: one.seconds).spent)
+    say("\nThis checkout / the other, in seconds:")
+    for field in ("first_write", "without_writes", "full_membership", "seconds", "cpu"):
+        here, there = ([getattr(one, field) for one in legs] for legs in (ours, others))
+        this, other = statistics.median(here), statistics.median(there)
+        say(
+            f"{field:>17}  median {this:.1f} / {other:.1f} = {this / other:.2f}, best {min(here):.1f} / {min(there):.1f}"
+        )
 
 
 def _format(figure: Figure) -> str:
@@ -153,21 +189,29 @@ def _parser() -> argparse.ArgumentParser:
         "--sizes",
         type=sizes.parse,
         nargs="+",
-        default=[sizes.parse(one) for one in SIZES],
         metavar="SIZE",
-        help=f"numbers of keys, or database sizes in MB or GB (default: {' '.join(SIZES)})",
+        help=f"numbers of keys, or database sizes in MB or GB (default: {' '.join(SIZES)}; 200 for dead and bump)",
     )
     parser.add_argument("--members", type=int, default=3, choices=(3, 5, 7), help="all but one are lost (default: 3)")
     parser.add_argument("--release", default="bookworm", choices=RELEASES, help="the hosts' Debian, and so their etcd")
     versions = f"another etcd: {', '.join(FETCHED_VERSIONS)}, or a directory with its programs"
     parser.add_argument("--etcd", default="", metavar="VERSION|DIRECTORY", help=versions)
-    failures = parser.add_mutually_exclusive_group()
-    for option, failure, meaning in (
-        ("--tail", TAIL, "give the running survivor uncommitted WAL entries"),
-        ("--power-loss", POWER_LOSS, "cut the survivor's power too, under write load; this also leaves such entries"),
-    ):
-        failures.add_argument(
-            option, dest="failure", action="store_const", const=failure, default=RUNNING, help=meaning
-        )
+    cases = parser.add_mutually_exclusive_group()
+    cases.add_argument(
+        "--cases",
+        nargs="+",
+        choices=CASES,
+        default=[EMPTY, DEAD, BUMP],
+        metavar="CASE",
+        help="; ".join(f"{case}: {meaning}" for case, meaning in CASES.items()) + " (default: the first three)",
+    )
+    for case in (TAIL, POWER_LOSS):
+        cases.add_argument(f"--{case}", dest="cases", action="store_const", const=[case], help=f"--cases {case}")
+    parser.add_argument(
+        "--against",
+        type=lambda text: Path(text).resolve(),
+        metavar="DIRECTORY",
+        help="also run this other checkout of Requorum in each round, and compare the times",
+    )
     parser.add_argument("--no-baseline", action="store_true", help="run only Requorum, to see its time per step")
     return parser

@@ -20,9 +20,18 @@ from lab import LabError, wait, writer
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
+from requorum.etcd.bump import MARGIN
 
-RUNNING, TAIL, POWER_LOSS = "running", "tail", "power-loss"
-"""What happens to the survivor: nothing; it appends entries that it cannot commit; it loses power under write load."""
+EMPTY, DEAD, BUMP, TAIL, POWER_LOSS = "empty", "dead", "bump", "tail", "power-loss"
+CASES = {
+    EMPTY: "the lost hosts come back empty",
+    DEAD: "they stay off, and --lost names them",
+    BUMP: "as empty, with a Kubernetes key, so Requorum bumps the revision",
+    TAIL: "as empty, and the survivor has uncommitted WAL entries",
+    POWER_LOSS: "as empty, and the survivor loses power too, under write load",
+}
+_WITH_TAIL = (TAIL, POWER_LOSS)
+_KUBERNETES_KEY = b"/registry/configmaps/default/bench"
 WRITERS = 8
 """The number of clients at a power loss."""
 
@@ -39,7 +48,7 @@ class RecoveryLeg(Leg):
     survivor_without_writes: float
     """The time without writes for a client that uses no other member, and so also waits while the survivor restarts."""
     full_membership: float
-    """Until every host has acknowledged a write as a voting member."""
+    """Until every host with power has acknowledged a write as a voting member."""
     etcd_memory: int
     """The peak anonymous memory of the survivor's etcd."""
     etcd_memory_serving: int
@@ -49,20 +58,22 @@ class RecoveryLeg(Leg):
 
 
 class Bench:
-    """A lab with a repeatable failure: one host survives, and the others lose power and their data.
+    """A lab with a repeatable failure: one host survives, and the others lose power. See `CASES`.
 
     Each recovery starts from the healthy cluster and breaks it again. Restoring a broken state would cut the survivor's
     power too, which is another failure: the survivor then serves no client, and the bare commands lose data.
     """
 
-    def __init__(self, filled: Filled, reports: Path, failure: str = RUNNING) -> None:
-        self.lab, self.filled, self.reports, self.failure = filled.lab, filled, reports, failure
+    def __init__(self, filled: Filled, reports: Path, case: str = EMPTY) -> None:
+        self.lab, self.filled, self.reports, self.case = filled.lab, filled, reports, case
         self._survivor = self.lab.hosts[0]
+        self._members = self.lab.hosts[:1] if case == DEAD else self.lab.hosts
+        """The hosts of the recovered cluster."""
 
     def floor(self) -> RecoveryLeg:
         """Measure one recovery by the bare commands. Raises LabError if it is incomplete."""
         self.filled.load(copies_needed=1)
-        is_running = self.failure != POWER_LOSS
+        is_running = self.case != POWER_LOSS
         leg = self._measure(
             lambda: floor.recover(self.lab, self._survivor, serves_snapshot=is_running), steps.of_script
         )
@@ -72,18 +83,21 @@ class Bench:
         """Measure one recovery by the runbook in `project`. Raises LabError if it is incomplete."""
 
         def recover() -> Timed:
-            done = runbook.recover(self.lab, self.reports, project)
-            if self.failure != RUNNING:
+            lost = [f"--lost={host.name}" for host in self.lab.hosts if host not in self._members]
+            done = runbook.recover(self.lab, self.reports, project, lost)
+            if self.case in _WITH_TAIL:
                 tail.require_kept(done.output)
             return done
 
         self.filled.load(copies_needed=4)  # the backup and the final snapshot, on the host and on the control node
-        return _require_data(self._measure(recover, partial(steps.of_runbook, self.reports)))
+        return _require_data(self._measure(recover, partial(steps.of_runbook, self.reports), bumps=self.case == BUMP))
 
-    def _measure(self, recover: Callable[[], Timed], break_down: Callable[[Timed], tuple[Spent, ...]]) -> RecoveryLeg:
+    def _measure(
+        self, recover: Callable[[], Timed], break_down: Callable[[Timed], tuple[Spent, ...]], *, bumps: bool = False
+    ) -> RecoveryLeg:
         earlier = self._break_cluster()
         load = settle()
-        with memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self.lab.hosts) as client:
+        with memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self._members) as client:
             done = recover()
             # The bare commands may end before the client has reached the last member.
             wait.until(lambda: all(client.times.values()), "every member has acknowledged a write", 15)
@@ -105,20 +119,23 @@ class Bench:
             full_membership=writes.full_membership(client.times.values(), done.began),
             etcd_memory=etcd.peak(),
             etcd_memory_serving=serving,
-            data_errors=self._verify([*earlier, *client.acknowledged]),
+            data_errors=self._verify([*earlier, *client.acknowledged], bumps=bumps),
         )
 
     def _break_cluster(self) -> list[Write]:
         """Cause the failure, and return the writes that were acknowledged meanwhile."""
         lab = self.lab
         # A leader's WAL has every acknowledged write, and only a leader appends entries that no other member has.
-        survivor = self._survivor = lab.hosts[0] if self.failure == RUNNING else lab.leader()
+        survivor = self._survivor = lab.leader() if self.case in _WITH_TAIL else lab.hosts[0]
         lost = [host for host in lab.hosts if host != survivor]
-        if self.failure == POWER_LOSS:
+        if self.case == POWER_LOSS:
             return self._cut_power_under_load(lost)
-        if self.failure == TAIL:
+        if self.case == TAIL:
             tail.grow(lab, survivor)
-        lab.break_hosts(lost, "destroyed")
+        if self.case == BUMP:
+            with closing(lab.client(survivor, 30)) as client:
+                client.put(_KUBERNETES_KEY, b"1")
+        lab.break_hosts(lost, "dead" if self.case == DEAD else "destroyed")
         # A former leader claims to lead for another election timeout or two. No operator would start that soon.
         with closing(lab.client(survivor, 30)) as client:
             wait.until(lambda: not client.has_leader(), f"{survivor.name} knows that it has no leader", 30, every=0.2)
@@ -141,22 +158,28 @@ class Bench:
         lab.boot(*lost, wipe=True)
         return load.acknowledged
 
-    def _verify(self, acknowledged: list[Write]) -> tuple[str, ...]:
+    def _verify(self, acknowledged: list[Write], *, bumps: bool) -> tuple[str, ...]:
         """Require a healthy cluster at full membership, and describe what is wrong with its data."""
-        lab = self.lab
-        lab.wait_healthy(within=15)
+        lab, hosts = self.lab, self._members
+        lab.wait_healthy(hosts, within=15)
         with closing(lab.client(self._survivor)) as client:
             members = [json.loads(one) for one in client.members()]
+            revision = client.revision()
         voters = {one.get("name") for one in members if not one.get("isLearner")}
-        if len(members) != len(lab.hosts) or voters != {host.etcd_name for host in lab.hosts}:
-            raise LabError(f"expected every host as a voting member, found {members}")
+        if len(members) != len(hosts) or voters != {host.etcd_name for host in hosts}:
+            raise LabError(f"expected every host with power as a voting member, found {members}")
+        if bumps != (revision > MARGIN):
+            raise LabError(f"expected {'a' if bumps else 'no'} revision bump, found the revision {revision}")
+        # A bump compacts the revision of the original hash, so the members are compared with each other instead.
+        if bumps and len({self.filled.hash_at(host, revision) for host in hosts}) > 1:
+            raise LabError(f"the members have different hashes at revision {revision}")
 
         def errors(host: Host) -> list[str]:
             with closing(lab.client(host, 30)) as client:
                 lost = writer.missing(acknowledged, client.read_all(prefix=writes.PREFIX.encode()))
-            return [*self.filled.differences(host), *(f"{host.name}: {one}" for one in lost)]
+            return [*self.filled.differences(host, with_hash=not bumps), *(f"{host.name}: {one}" for one in lost)]
 
-        return tuple(error for found in in_parallel(errors, lab.hosts) for error in found)
+        return tuple(error for found in in_parallel(errors, hosts) for error in found)
 
 
 def _require_data(leg: RecoveryLeg) -> RecoveryLeg:

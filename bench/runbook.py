@@ -9,9 +9,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.timed import PROJECT, Timed, timed
-from lab import Lab
+from lab import Lab, LabError
 
 NO_TESTS = 5
+
+
+def prepare(project: Path = PROJECT) -> None:
+    """Compile a checkout, as an installation would. Raises LabError if a run there would import another Requorum."""
+    locate = [sys.executable, "-c", "import requorum; print(requorum.__path__[0])"]
+    if not (project / "runbook").is_dir() or timed(locate, folder=project).output != f"{project / 'requorum'}\n":
+        raise LabError(f"{project} is not a checkout of Requorum, or Python does not import the library from it")
+    timed([sys.executable, "-m", "compileall", "-q", "requorum"], folder=project)
 
 
 def recover(lab: Lab, reports: Path, project: Path = PROJECT, options: Sequence[str] = ()) -> Timed:

@@ -7,24 +7,26 @@ from bisect import bisect
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from bench.recovery_rounds import RecoveryLeg
-from bench.rounds import Round, median_ratio
+from bench.recovery_rounds import BUMP, DEAD, EMPTY, RecoveryLeg
+from bench.rounds import Round
 from bench.sizes import Size
 
 LARGE, VERY_LARGE = 100_000_000, 1_000_000_000
 """The sizes in bytes from which the targets for 200 MB and for 2 GB apply."""
 MEMORY = 200_000_000
 """The limit of the control node's peak memory, in bytes."""
+_AGAINST_BEST = "first_write_against_best"
+"""The time to the first write, divided by the lowest of the bare commands. Every other figure is a field of the legs."""
 _FIGURES = (
-    # A field of the leg, its title and unit, and the limits of its ratio at 200 keys, 200 MB and 2 GB.
-    ("without_writes", "time without writes", "s", (0.9, 0.8, 0.6)),
-    ("survivor_without_writes", "the same, on the survivor alone", "s", None),
-    ("first_write", "time to the first write", "s", None),
-    ("full_membership", "time to full membership", "s", None),
-    ("seconds", "whole recovery", "s", (1.4, 1.4, 1.4)),
-    ("memory", "control node's peak memory", "MB", None),
-    ("etcd_memory", "etcd's peak memory", "MB", (1.2, 1.2, 1.2)),
-    ("etcd_memory_serving", "etcd's peak after the first write", "MB", (1.2, 1.2, 1.2)),
+    ("without_writes", "time without writes", "s"),
+    ("survivor_without_writes", "the same, on the survivor alone", "s"),
+    ("first_write", "time to the first write", "s"),
+    (_AGAINST_BEST, "the same, against the best round", "s"),
+    ("full_membership", "time to full membership", "s"),
+    ("seconds", "whole recovery", "s"),
+    ("memory", "control node's peak memory", "MB"),
+    ("etcd_memory", "etcd's peak memory", "MB"),
+    ("etcd_memory_serving", "etcd's peak after the first write", "MB"),
 )
 
 
@@ -36,7 +38,7 @@ class Figure:
     title: str
     unit: str
     floor: float
-    """The median of the bare commands, in `unit`."""
+    """The median or the best round of the bare commands, in `unit`."""
     runbook: float
     ratio: float
     """The median of the rounds' ratios."""
@@ -52,15 +54,29 @@ def is_large(size: Size) -> bool:
     return size.bytes >= LARGE
 
 
-def figures(size: Size, rounds: Sequence[Round[RecoveryLeg]]) -> list[Figure]:
+def _limits(size: Size, case: str) -> dict[str, float]:
+    """Return the highest ratio that each figure may have."""
+    if case == DEAD:
+        return {_AGAINST_BEST: 2.0}
+    if case == BUMP:
+        return {"without_writes": 1.2, "seconds": 1.7}
+    without_writes = (0.9, 0.8, 0.6)[bisect((LARGE, VERY_LARGE), size.bytes)]
+    return {"without_writes": without_writes, "seconds": 1.4, "etcd_memory": 1.2, "etcd_memory_serving": 1.2}
+
+
+def figures(size: Size, rounds: Sequence[Round[RecoveryLeg]], case: str = EMPTY) -> list[Figure]:
     """Compare the rounds with the targets. The limit of the control node's memory applies to every round."""
     found = []
-    for name, title, unit, limits in _FIGURES:
+    for name, title, unit in _FIGURES:
         scale = 1e6 if unit == "MB" else 1
-        bare = statistics.median(getattr(one.floor, name) for one in rounds) / scale
-        ours = statistics.median(getattr(one.runbook, name) for one in rounds) / scale
-        ratio, ratios = median_ratio(rounds, name), [one.ratio(name) for one in rounds]
-        limit = limits[bisect((LARGE, VERY_LARGE), size.bytes)] if limits else None
+        field = "first_write" if name == _AGAINST_BEST else name
+        floors = [getattr(one.floor, field) / scale for one in rounds]
+        runbooks = [getattr(one.runbook, field) / scale for one in rounds]
+        if name == _AGAINST_BEST:
+            floors = [min(floors)] * len(rounds)
+        ratios = [runbook / floor for runbook, floor in zip(runbooks, floors, strict=True)]
+        bare, ours, ratio = map(statistics.median, (floors, runbooks, ratios))
+        limit = _limits(size, case).get(name)
         target, is_met = ("", True) if limit is None else (f"{limit:.2f} ×", ratio <= limit)
         if name == "memory":
             target, is_met = f"{MEMORY / scale:.0f} MB", all(one.runbook.memory <= MEMORY for one in rounds)

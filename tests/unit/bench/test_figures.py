@@ -78,6 +78,20 @@ def test_targets_depend_on_the_size(size: str, ours: dict[str, Any], missed: lis
     assert [one.name for one in found if not one.is_met] == missed
 
 
+@pytest.mark.parametrize(
+    ("case", "ours", "missed"),
+    [
+        ("dead", {"first_write": 6, "seconds": 30}, []),
+        ("dead", {"first_write": 6.1}, ["first_write_against_best"]),
+        ("bump", {"without_writes": 6, "seconds": 17}, []),
+        ("bump", {"without_writes": 6.1, "seconds": 17.1}, ["without_writes", "seconds"]),
+    ],
+)
+def test_targets_depend_on_the_case(case: str, ours: dict[str, Any], missed: list[str]) -> None:
+    rounds = [Round(replace(BARE, first_write=seconds), replace(BARE, **ours)) for seconds in (5, 3, 4)]
+    assert [one.name for one in targets.figures(sizes.parse("200"), rounds, case) if not one.is_met] == missed
+
+
 def test_one_round_above_the_memory_limit_misses_it() -> None:
     rounds = [Round(BARE, replace(BARE, without_writes=3, memory=size * 10**6)) for size in (20, 20, 201)]
     assert [one.name for one in targets.figures(sizes.parse("2GB"), rounds) if not one.is_met] == ["memory"]
@@ -112,19 +126,22 @@ def test_overlapping_steps_keep_their_own_times_and_commands() -> None:
     ]
 
 
-def result(text: str, seconds: float, etcd: str = "3.4.23") -> dict[str, Any]:
+def result(text: str, seconds: float, etcd: str = "3.4.23", case: str = "empty") -> dict[str, Any]:
     size = sizes.parse(text)
     figures = [asdict(one) for one in targets.figures(size, [Round(BARE, replace(BARE, seconds=seconds))])]
     one = {"name": size.name, "keys": size.keys, "database_bytes": size.bytes, "wal_bytes": 0, "rounds": [{}]}
-    setup = {"etcd": etcd, "members": 3, "failure": "running", "machine": {"cores": 2, "memory": 2**30}}
-    return {**setup, "sizes": [{**one, "figures": figures}]}
+    setup = {"etcd": etcd, "members": 3, "machine": {"cores": 2, "memory": 2**30}}
+    return {**setup, "sizes": [{**one, "case": case, "figures": figures}]}
 
 
-def test_publishing_replaces_only_the_results_and_shows_a_missed_target() -> None:
+def test_publishing_replaces_only_the_results_and_has_a_column_per_case_and_size() -> None:
     page = (PROJECT / "docs/performance.md").read_text(encoding="utf-8")
-    setups = publish.merge([result("2GB", 20), result("200", 11), result("200", 15, etcd="3.2.21")])
+    setups = publish.merge(
+        [result("200", 9, case="dead"), result("2GB", 20), result("200", 11), result("200", 15, etcd="3.2.21")]
+    )
     text = publish.with_results(page, setups, "plot.svg")
-    assert "| whole recovery | 11.0 / 10.0 s = **1.10** | 20.0 / 10.0 s = **2.00**, misses 1.40 × |\n" in text
-    assert "| whole recovery | 15.0 / 10.0 s = **1.50**, misses 1.40 × |\n" in text
+    assert "| whole recovery | 11.0 / 10.0 s = **1.10** | 20.0 / 10.0 s = **2.00** | 9.0 / 10.0 s" in text
+    assert "| 200 keys | 2 GB | 200 keys, dead |\n" in text
+    assert "| whole recovery | 15.0 / 10.0 s = **1.50** |\n" in text
     assert publish.with_results(text, setups, "plot.svg") == text
     assert text.partition(publish.END)[2] == page.partition(publish.END)[2]
