@@ -5,6 +5,7 @@ saved state `whole` before each test. States that a test saves are kept, so late
 `labs(members=5, user="ops", ...)` provides other kinds of lab in the same way. Only one lab is powered on at a time.
 
 Set REQUORUM_ETCD to a version or a directory (see `Spec.etcd`) to use that etcd on all hosts instead of Debian's.
+Set REQUORUM_MINUTES to skip the rehearsals that have not begun after that time.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import time
 import warnings
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import replace
@@ -29,6 +31,7 @@ from tests.rehearsal.runbook_runs import reports_of  # noqa: E402
 
 Labs = Callable[..., Lab]
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")
+_DEADLINE = time.monotonic() + 60 * float(os.environ.get("REQUORUM_MINUTES") or "inf")
 _shape = pytest.StashKey[Spec]()
 """The specification of the last lab that a test requested."""
 
@@ -49,6 +52,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if isinstance(item, pytest.Function) and f'/{item.path.name} "{item.originalname}")' in rows:
             item.add_marker(pytest.mark.hazard)
     items.sort(key=lambda item: item.path.name not in LONGEST)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip what an earlier part of a long suite has done, and what is left for a later part."""
+    if item.get_closest_marker("system") and systems_results.has_passed(item.nodeid):
+        pytest.skip("passed before, with the same code")
+    if time.monotonic() > _DEADLINE and not item.get_closest_marker("skip"):
+        pytest.skip("not run within REQUORUM_MINUTES")
 
 
 def _remove_leftovers() -> None:
@@ -78,14 +90,11 @@ def _built() -> Iterator[dict[Spec, Lab]]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Record the result of a test marked `system("NAME")` as a row of reports/systems.md.
-
-    Tests with the marker but no name are the table's cells. They record their own results, in more detail.
-    """
+    """Record the result of a test marked `system("NAME")` as a row of reports/systems.md."""
     report = yield
     row = next((name for mark in item.iter_markers("system") for name in mark.args), "")
     if row and _shape in item.stash and (report.failed or (report.when == "call" and report.passed)):
-        systems_results.record(item.stash[_shape], row, call.excinfo.exconly() if call.excinfo else "")
+        systems_results.record(item.nodeid, item.stash[_shape], row, call.excinfo.exconly() if call.excinfo else "")
     return report
 
 

@@ -28,7 +28,7 @@ from typing import Any
 import pytest
 
 from lab import Lab
-from lab.state import write_atomically
+from lab.state import locked, write_atomically
 from tests.rehearsal.runbook_runs import PROJECT, SEED
 from tests.rehearsal.sabotage import FAULTS, FULL, KILLS, Point
 from tests.rehearsal.sabotage import recorded as points
@@ -152,7 +152,8 @@ def write_table(planned: Iterable[tuple[Point, str]]) -> None:
         "",
         *not_reached(),
     ]
-    write_atomically(TABLE, "\n".join(lines) + "\n")
+    with locked(Path(f"{FILE}.lock"), "the results"):
+        write_atomically(TABLE, "\n".join(lines) + "\n")
 
 
 _LEGEND = """\

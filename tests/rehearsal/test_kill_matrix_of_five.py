@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab
+from tests.rehearsal import matrix_results
 from tests.rehearsal.hazards import stale_member_running
 from tests.rehearsal.runbook_runs import chance
 from tests.rehearsal.sabotage import KILLS, Point, one_round
@@ -48,4 +49,9 @@ def _random_rounds() -> list[tuple[Point, str]]:
 @pytest.mark.full
 @pytest.mark.parametrize(("point", "how"), _random_rounds(), ids=lambda one: str(one).replace(".example.com", ""))
 def test_member_with_more_data_survives(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
-    one_round(labs(members=5), point, how, tmp_path, broken_by=stale_member_running)
+    kind = f"{how}, five members"
+    if (earlier := matrix_results.results().get(matrix_results.name_of(point, kind))) and not earlier["why"]:
+        pytest.skip("passed before, with the same code")
+    lab = labs(members=5)
+    with matrix_results.recorded(lab, point, kind):
+        one_round(lab, point, how, tmp_path, broken_by=stale_member_running)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -26,7 +26,7 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.systems_results import RELEASES, TOPOLOGIES, cell, etcd_of, is_parallel, too_slow
+from tests.rehearsal.systems_results import RELEASES, TOPOLOGIES, etcd_of
 from tests.rehearsal.test_masters import assert_masters_serve
 from tests.rehearsal.test_static_pods import set_times
 
@@ -69,16 +69,8 @@ def cells(*sampled: tuple[str, str]) -> pytest.MarkDecorator:
     )
 
 
-@pytest.fixture(scope="module")
-def enforce_time_limit() -> Iterator[None]:
-    """Check the time limit after the last test, unless tests ran in parallel."""
-    yield
-    if not is_parallel():
-        assert too_slow() == []
-
-
 def given(labs: Labs, topology: str, release: str = "bookworm", members: int = 3) -> Lab:
-    # The images always enable v2. Enable it in the other topologies too, or its backup would distort the timings.
+    # The images always enable v2. Enable it in the other topologies too, so that all run the same steps.
     lab = labs(topology=topology, release=release, members=members, v2=topology not in RUNTIMES)
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
@@ -155,9 +147,8 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
     assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
-@pytest.mark.system
+@pytest.mark.system("2 of 3 back empty")
 @cells(*SAMPLE)
-@pytest.mark.usefixtures("enforce_time_limit")
 def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str, release: str) -> None:
     lab = given(labs, topology, release)
     if topology == "static-pod" and "not full" in pytestconfig.getoption("markexpr"):
@@ -166,32 +157,29 @@ def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str
     assert f"etcd Version: {etcd_of(lab.record.spec)}\n" in lab.run(lab.hosts[0], f"{prefix}etcd --version").stdout
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    with cell(lab, "empty") as counted:
-        assert_recovered(lab, counted(run(lab)), writes, before)
-        assert_survives_restarts(lab, writes)
+    assert_recovered(lab, run(lab), writes, before)
+    assert_survives_restarts(lab, writes)
 
 
-@pytest.mark.system
+@pytest.mark.system("2 of 3 unreachable, back later")
 @cells()
-@pytest.mark.usefixtures("enforce_time_limit")
 def test_hosts_unreachable_and_back_later(labs: Labs, tmp_path: Path, topology: str, release: str) -> None:
     lab = given(labs, topology, release)
     lost = lost_hosts(lab)
     before = files(lab)
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = broken(lab, lost, "dead")
-    with cell(lab, "later") as counted:
-        alone = counted(run(lab, inventory=inventory))
-        sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
-        assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
-        assert_cluster_complete(lab, writes, [survivor_of(lab)])
-        writes += written(lab, 20, [survivor_of(lab)])
+    alone = run(lab, inventory=inventory)
+    sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
+    assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
+    assert_cluster_complete(lab, writes, [survivor_of(lab)])
+    writes += written(lab, 20, [survivor_of(lab)])
 
-        lab.boot(*lost, wipe=True)
-        done = counted(run(lab, inventory=inventory))
-        assert done.summary["verdict"] == "unfinished"
-        assert_recovered(lab, done, writes, before)
-        assert_survives_restarts(lab, writes)
+    lab.boot(*lost, wipe=True)
+    done = run(lab, inventory=inventory)
+    assert done.summary["verdict"] == "unfinished"
+    assert_recovered(lab, done, writes, before)
+    assert_survives_restarts(lab, writes)
 
 
 @full

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from bench import publish, sizes, steps, targets
+from bench import publish, sizes, steps, targets, topologies
 from bench.recovery_rounds import RecoveryLeg
 from bench.rounds import Round, in_turns
 from bench.timed import PROJECT
@@ -124,6 +124,16 @@ def test_overlapping_steps_keep_their_own_times_and_commands() -> None:
         (steps.END, 8, 2, 0),
         (steps.BETWEEN, 2, 1, 0),
     ]
+
+
+def test_overlapping_restarts_count_once() -> None:
+    periods = {"test_restart_api[a]": (1, 4), "test_restart_api[b]": (2, 5), "test_fence[a]": (5, 9)}
+    entries = [
+        Entry(0, f"1970-01-01T00:01:0{at}.000000Z", 1, record, "")
+        for step, (start, end) in periods.items()
+        for at, record in ((start, StepBegan(step, "host")), (end, StepEnded(step, "host", "passed", "")))
+    ]
+    assert topologies.restart_seconds(entries) == 4
 
 
 def result(text: str, seconds: float, etcd: str = "3.4.23", case: str = "empty") -> dict[str, Any]:
