@@ -55,8 +55,10 @@ for joiner; do
   on "$joiner" 'no_timeout; systemctl daemon-reload; systemctl reset-failed etcd' &
   jobs+=($!)
 done
+# A former leader whose peers stay off does not exit on SIGTERM, and systemd would wait 90 s before it kills etcd.
+[ $# -gt 0 ] && signal=SIGTERM || signal=SIGKILL
 on "$survivor" 'no_timeout
-printf "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n" > $drop_in/force.conf
+printf "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\nKillSignal='$signal'\n" > $drop_in/force.conf
 systemctl daemon-reload
 systemctl restart etcd'
 for job in "${jobs[@]}"; do wait "$job"; done
