@@ -77,7 +77,7 @@ class KnownMember:
         return damage(kind, intact, random.Random(f"{self.seed} {kind}"), earlier)
 
 
-def generate(etcd: Etcd, folder: Path, seed: str, objects: int = 2000) -> KnownMember:
+def generate(etcd: Etcd, folder: Path, seed: str, objects: int = 2000, *, compressible: bool = False) -> KnownMember:
     """Write a member, unless the folder has one. The seed fixes the requests, but the pages also depend on timing."""
     known, steps = KnownMember(folder, seed), objects // 5
     if (folder / "truth.json").exists():
@@ -86,7 +86,7 @@ def generate(etcd: Etcd, folder: Path, seed: str, objects: int = 2000) -> KnownM
         shutil.rmtree(unfinished, ignore_errors=True)
     with single_member(etcd, folder / "running", f"--snapshot-count={steps}") as cluster:
         [member] = cluster.members
-        load = _Load(member.client(60), random.Random(seed), objects)
+        load = _Load(member.client(60), random.Random(seed), objects, compressible)
         load.fill()
         load.work(steps)  # Free pages may keep these writes, which the WAL will not have.
         first_segment = _finish_segment(member)
@@ -142,9 +142,9 @@ def _put(key: bytes, value: bytes, lease: int = 0) -> dict[str, Any]:
 class _Load:
     """Many objects that seldom change, a few busy ones, and events that disappear with their leases."""
 
-    def __init__(self, client: Client, rng: random.Random, objects: int) -> None:
+    def __init__(self, client: Client, rng: random.Random, objects: int, compressible: bool) -> None:
         self.client, self.revision = client, 1
-        self._rng, self._objects = rng, objects
+        self._rng, self._objects, self._compressible = rng, objects, compressible
         self._modified: dict[bytes, int] = {}
         self._leases: list[int] = []
 
@@ -162,10 +162,10 @@ class _Load:
                 if self._compare_and(key, {"request_delete_range": {"key": b64(key)}}):
                     del self._modified[key]
             elif choice < 0.3:
-                self._compare_and(key, _put(key, rng.randbytes(rng.choice(_SIZES))))
+                self._compare_and(key, _put(key, self._value(rng.choice(_SIZES))))
             elif choice < 0.38:
                 key = b"/registry/events/%d" % self.revision
-                self._compare_and(key, _put(key, rng.randbytes(300), rng.choice(self._leases)))
+                self._compare_and(key, _put(key, self._value(300), rng.choice(self._leases)))
             elif choice < 0.39:
                 self.client.call("kv/lease/revoke", ID=self._leases.pop(rng.randrange(len(self._leases))))
                 self._grant()
@@ -175,14 +175,18 @@ class _Load:
                 prefix = b"/jobs/%d" % rng.randrange(5)
                 self.client.call("kv/deleterange", key=b64(prefix + b"/"), range_end=b64(prefix + b"0"))
             key = b"/registry/leases/%d" % rng.randrange(12)
-            self._compare_and(key, _put(key, rng.randbytes(400)))
+            self._compare_and(key, _put(key, self._value(400)))
+
+    def _value(self, size: int) -> bytes:
+        value = self._rng.randbytes(size)
+        return (value[:9] * size)[:size] if self._compressible else value
 
     def _grant(self) -> None:
         self._leases.append(self._rng.randrange(2, 1 << 50))
         self.client.call("lease/grant", ID=self._leases[-1], TTL=86400)
 
     def _put_all(self, keys: list[bytes]) -> None:
-        puts = [_put(key, self._rng.randbytes(self._rng.choice(_SIZES))) for key in keys]
+        puts = [_put(key, self._value(self._rng.choice(_SIZES))) for key in keys]
         self.revision = int(self.client.call("kv/txn", success=puts)["header"]["revision"])
         self._modified.update(dict.fromkeys(keys, self.revision))
 

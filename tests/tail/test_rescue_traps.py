@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import shutil
+import struct
 import subprocess
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -25,6 +26,8 @@ from tests.tail.rescue_member import DATABASE, Served, copy_when_committed, rest
 from tests.tail.tail_cluster import Client, Etcd, Member, b64, until
 
 PAGE = 4096
+ANY_ROOT = b"meta"
+"""A name that every root page has, even one from etcd's start. Whether a free page keeps that one depends on timing."""
 
 
 @dataclass(frozen=True)
@@ -117,6 +120,19 @@ def key_leaves(image: bytes) -> list[Page]:
     return list(leaves(image, newest_meta(image), buckets(image)[b"key"]))
 
 
+def remaining_leaves(image: bytes) -> bytes:
+    """Return the leaves, free or not. An overflow page is left out if etcd has reused a page before it."""
+    found, left = [], 0
+    for number in range(2, len(image) // PAGE):
+        own_number, flags, _, overflow = struct.unpack_from("<QHHI", image, number * PAGE)
+        if own_number == number:
+            left = overflow + 1 if flags == 2 else 0
+        if left:
+            found.append(image[number * PAGE : (number + 1) * PAGE])
+            left -= 1
+    return b"".join(found)
+
+
 def without(image: bytes, *parts: bytes, filler: bytes = b"\0") -> bytes:
     """Overwrite every page that contains one of these parts, even if it is free."""
     data = bytearray(image)
@@ -143,7 +159,7 @@ def test_without_a_wal_nothing_is_complete(written: Written, tmp_path: Path) -> 
 
 
 def test_a_whole_wal_replaces_any_page(written: Written, tmp_path: Path) -> None:
-    found, values = rescue(tmp_path, without(written.image, b"/old/1", b"consistent_index"), wal=[written.whole_wal])
+    found, values = rescue(tmp_path, without(written.image, b"/old/1", ANY_ROOT), wal=[written.whole_wal])
     assert (found.losses, found.leases, values) == ((), 1, written.truth.values)
 
 
@@ -242,10 +258,10 @@ def test_writes_after_a_stale_root_are_kept(written: Written, tmp_path: Path, wh
         assert len(Served.read(member.client()).values) < 15
         member.kill()
         wal = read_wal(member).between(written.wal[0].first, 10_000)
-    expected = written.truth.values | later
+    expected, readable = written.truth.values | later, remaining_leaves(image)
     for stretches in ([wal], []):
         found, values = rescue(tmp_path, image, wal=stretches)
-        assert values.keys() >= {key for key, value in expected.items() if value in image and len(value) < PAGE}
+        assert values.keys() >= {key for key, value in expected.items() if value in readable and len(value) < PAGE}
         assert values.items() >= later.items() or not stretches
         assert {key for key, _ in values.items() - expected.items()} <= {one.key for one in found.uncertain_keys}
         assert not found.is_complete
@@ -253,7 +269,7 @@ def test_writes_after_a_stale_root_are_kept(written: Written, tmp_path: Path, wh
 
 
 def test_keys_of_a_lost_lease_get_a_new_one(written: Written, tmp_path: Path) -> None:
-    image = without(written.image, b"consistent_index")
+    image = without(written.image, ANY_ROOT)
     found, values = rescue(tmp_path, image, wal=written.wal)
     assert (found.is_complete, found.leases, found.auth, values) == (False, 1, "off", written.truth.values)
     assert str(outcome.LEASE_SECONDS) in " ".join(found.losses)
