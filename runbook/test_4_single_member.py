@@ -7,9 +7,9 @@ from dataclasses import replace
 from requorum.api import (
     FROM_SURVIVOR,
     LOST,
+    BumpCheck,
     Change,
     Cluster,
-    Executor,
     FreeSpace,
     Host,
     HostFacts,
@@ -102,27 +102,24 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
 
 @step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
 def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
-    """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return."""
+    """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return.
+
+    If step 41.7 has forced a copy, that copy replaces the data, and etcd starts without the flag.
+    """
     with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
+    with precondition("the forced start would lose nothing that is in the survivor's database", after=40):
+        require(cluster.check_survivor_data())
     with precondition("no unreachable host has come back"):
         require(check_none_returned(cluster))
     with precondition("no fenced host has regained its data"):
         require(check_no_data_returned(cluster))
-    with precondition("the forced start would lose nothing that is in the survivor's database", after=40):
-        require(cluster.check_survivor_data())
-    with action("start etcd with --force-new-cluster") as executor:
-        executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
-        note_each([host.facts.advisor.forced_start_note])
-        start_forced(executor, host, cluster)
-    with postcondition(
-        "etcd is running with --force-new-cluster",
-        otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
-        f"{host.facts.advisor.definition_command(host.facts)}",
-    ):
-        assert host.etcd.is_forced(), "etcd is running without the flag."
+    if cluster.run.hosts(Role.FORCED_ON_COPY):
+        start_on_forced_copy(host, cluster)
+    else:
+        start_forced(host, cluster)
     with postcondition("the survivor is the only voting member"):
         wait_for(host.etcd.voter_names, [host.facts.conf.name], timeout=60)
     with postcondition("the survivor has the record of the forced start, which identifies removed members later"):
@@ -211,12 +208,35 @@ def test_peer_urls(host: Host, cluster: Cluster) -> None:
 # The details of the steps above
 
 
-def start_forced(executor: Executor, host: Host, cluster: Cluster) -> None:
+def start_forced(host: Host, cluster: Cluster) -> None:
     """Start etcd with the flag, and keep the log of that start."""
-    facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that was edited since the survey.
-    leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
-    executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins))
-    save_log(executor, facts, cluster, "forced-start")
+    with action("start etcd with --force-new-cluster") as executor:
+        executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
+        note_each([host.facts.advisor.forced_start_note])
+        facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that was edited since the survey.
+        leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
+        executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins))
+        save_log(executor, facts, cluster, "forced-start")
+    with postcondition(
+        "etcd is running with --force-new-cluster",
+        otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
+        f"{host.facts.advisor.definition_command(host.facts)}",
+    ):
+        assert host.etcd.is_forced(), "etcd is running without the flag."
+
+
+def start_on_forced_copy(host: Host, cluster: Cluster) -> None:
+    """Move the data aside, and start etcd on the copy that was forced and bumped."""
+    bump = BumpCheck(cluster)
+    with action("replace the data with the forced and bumped copy, and start etcd") as executor:
+        executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
+        executor.apply(operations.bump.swap(host.facts, cluster.recovery))
+        executor.apply(operations.bump.start(host.facts))
+    with postcondition("the survivor has its cluster ID, and a revision that is higher by the bump"):
+        status = host.etcd.status
+        assert status.cluster_id == bump.record.cluster_id
+        assert status.revision >= bump.record.revision + bump.record.bump
+        note(f"The revision is now {status.revision}. The data from before the bump is in {bump.old_data}.")
 
 
 def remove_force_flag(facts: HostFacts) -> list[Change]:

@@ -78,7 +78,8 @@ def test_remove_force_flag(host: Host) -> None:
 @step(93, "Restore the WAL", on=Role.MARKED, when=ABORT, parallel=True)
 def test_restore_wal(host: Host) -> None:
     """Undo step 41 if it saved the original segment. Otherwise it committed only entries that were already applied."""
-    with action("restore the original WAL segment, if one was saved") as executor:
+    with action("restore the original WAL segment, if one was saved, and discard any bumped copy") as executor:
+        executor.apply(operations.bump.discard_unused(host.facts))
         executor.apply(operations.etcd.restore_wal(host.facts))
     with postcondition("no saved segment is left"):
         if saved := operations.etcd.replaced_wal_directory(host.facts):

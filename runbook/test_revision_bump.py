@@ -1,14 +1,16 @@
-"""Raise the survivor's revision after the forced start, so that clients such as Kubernetes refresh their caches."""
+"""Raise the survivor's revision, so that clients such as Kubernetes refresh their caches."""
 
 from __future__ import annotations
 
 from requorum.api import (
     FROM_SURVIVOR,
+    LOST,
     BumpCheck,
     Cluster,
     Executor,
     Host,
     Role,
+    Roles,
     action,
     check_not_forced,
     not_compared_note,
@@ -17,14 +19,43 @@ from requorum.api import (
     postcondition,
     precondition,
     require,
+    role,
     step,
     wait_until_writable,
 )
 
 
-@step(47.5, "Bump the revision", on=Role.BUMPED, when=FROM_SURVIVOR)
-def test_bump_revision(host: Host, cluster: Cluster) -> None:
+@role
+def bumped_late(roles: Roles) -> set[str]:
+    """Select the survivor if its revision can be bumped only after it has served."""
+    return set(roles.hosts(Role.BUMPED)) - set(roles.hosts(Role.FORCED_ON_COPY))
+
+
+@step(41.7, "Force and bump a copy of the data", on=Role.FORCED_ON_COPY, when=LOST)
+def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
     """A client that has seen a higher revision would miss events. After the bump it gets "compacted", and lists again.
+
+    Step 42 starts etcd on this copy, so no client sees the revision before the bump. An abort discards the copy.
+    """
+    bump = BumpCheck(cluster)
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
+        assert host.etcd.processes == ()
+    with action(
+        "force a new cluster on a copy in a sandbox etcd, and raise its revision", otherwise=bump.advice
+    ) as executor:
+        executor.apply(operations.fence.fence_host(host.facts))
+        try:
+            executor.apply(bump.stage_forced_copy())
+        except Exception:  # The copy may have filled the disk.
+            executor.attempt(operations.bump.discard(host.facts, cluster.recovery))
+            raise
+    with postcondition("the copy is compacted at a revision that is higher by the bump"):
+        assert bump.staged_revision() > bump.record.bump
+
+
+@step(47.5, "Bump the revision", on=bumped_late, when=FROM_SURVIVOR)
+def test_bump_revision(host: Host, cluster: Cluster) -> None:
+    """Step 41.7 does not apply after an alarm, to a bump by `snapshot restore`, or if the cluster is forced already.
 
     The bump is made and tried on a copy. The member is stopped first, so that it acknowledges no further write.
     """

@@ -1,20 +1,22 @@
-"""Raise the revision in a copy of a stopped member's data, so that the cluster keeps its IDs.
+"""Force a new cluster and raise the revision in a copy of a stopped member's data, so that the cluster keeps its IDs.
 
 Invariant: the member's own files are only read. The copy counts as staged only after etcd has served it at the new revision.
 
 At its start, etcd raises its revision to that of the last compaction. So it is enough to overwrite the two values in which
-the database records that compaction. See docs/design/revision-bump.md.
+the database records that compaction. The WAL's writes must be applied first, or they would get other revisions than
+their clients were told. See docs/design/revision-bump.md.
 """
 
 from __future__ import annotations
 
 import base64
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import cast
 
 from requorum.changes import sandbox, sandbox_queries
 from requorum.changes.base import Change, ChangeFailedError, Shell, quote
 from requorum.changes.restore import at_stage, finish_staging
+from requorum.changes.service import api_from_data
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.deployment.runtime import TOOL
@@ -36,6 +38,22 @@ _TAKE_SNAPSHOT = "--snapshot-count 1"
 """After a Raft snapshot, a new member receives the database. If it replayed the whole WAL, it would never see the bump."""
 
 
+_FORCE = "--force-new-cluster"
+
+
+@dataclass(frozen=True)
+class Force:
+    """What `StageBump` needs in order to make the forced start on the copy too."""
+
+    backup: str
+    """The database in the survivor's backup."""
+    report: str
+    """The file that receives the `ForcedCopy`."""
+    has_unapplied_writes: bool
+    hashes: bool
+    """Whether the copy will be compared with the backup by hashes."""
+
+
 @dataclass(frozen=True)
 class StageBump(Change):
     """Copy the data to the staging directory, write the new revision into the copy, and start a sandbox etcd on it."""
@@ -54,10 +72,14 @@ class StageBump(Change):
     """See `StageRestore.user`."""
     loading: int = 0
     """Extra seconds for the sandbox to load the database."""
+    force: Force | None = None
+    """None if the data has been forced already."""
 
     def describe(self) -> str:
+        force = f"run a sandbox etcd with {_FORCE} on the copy; " if self.force else ""
         return (
-            f"copy the data to {quote(self._path(Stage.STAGED))}; raise the copy's compacted revision by {self.record.bump}; "
+            f"copy the data to {quote(self._path(Stage.STAGED))}; {force}"
+            f"raise the copy's compacted revision by {self.record.bump}; "
             "start a sandbox etcd on the copy, which must serve that revision and save a Raft snapshot"
         )
 
@@ -70,7 +92,7 @@ class StageBump(Change):
 ! etcd_lives || {{ echo "etcd is running, so its data was not copied" >&2; return 1; }}
 scratch={quote(self.scratch)}
 clean && rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
-mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} || return 1
+mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || return 1
 {sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part")}"""
 
     @property
@@ -81,25 +103,43 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} || return 1
     def do(self, shell: Shell) -> bool:
         """Stage the bumped data. Raises ChangeFailedError if the copy cannot be edited, or etcd does not serve it."""
         self._run(shell, "copy the data to the staging directory", self.act())
+        force = self.force
+        flags = _FORCE if force else ""
         try:
             db, marks = self._read_copy(shell)
-            if not marks:
-                self._run(shell, "compact the copy at revision 1", self._in_sandbox(db, _COMPACT))
-                compacted, marks = self._read_copy(shell)
-                if not marks:
-                    raise DataError("etcd has recorded no compaction in it")
-                if compacted.revision != db.revision:
-                    raise DataError(f"its revision went from {db.revision} to {compacted.revision} in the sandbox")
+            base = _revision_of_backup(shell, force) or db.revision
+            is_ahead = force is not None and (force.has_unapplied_writes or base != db.revision)
+            if is_ahead or not marks:  # Otherwise one start of the sandbox is enough.
+                db, marks = self._prepare_copy(shell, db, base, flags)
+                flags = ""
         except DataError as error:
             raise ChangeFailedError(f"The copy of the database cannot be bumped: {error}.\n{_UNTOUCHED}") from None
         revision = max(db.revision, self.record.revision) + self.record.bump
-        self._run(shell, "write the new revision into the copy", _write_marks(marks, revision))
-        trial = self._in_sandbox(db, _verify(revision), _TAKE_SNAPSHOT)
-        self._run(shell, "try the copy in a sandbox", f"{trial}\n{finish_staging(self.user)}")
+        parts = [
+            _require_flushed(db),
+            _write_marks(marks, revision),
+            self._in_sandbox(db, _verify(revision), f"{_TAKE_SNAPSHOT} {flags}"),
+            _save_report(force, base, db.revision, revision) if force else "",
+            finish_staging(self.user),
+        ]
+        self._run(shell, "write the new revision into the copy, and try it in a sandbox", "\n".join(parts))
         return True
 
     def after(self, facts: HostFacts) -> HostFacts:
+        facts = replace(facts, api=api_from_data(facts, alone=True)) if self.force else facts
         return at_stage(facts, self.staging, Stage.STAGED)
+
+    def _prepare_copy(self, shell: Shell, db: Db, base: int, flags: str) -> tuple[Db, tuple[int, ...]]:
+        """Let etcd apply the copy's WAL and record a compaction, and read the copy again. Raises DataError."""
+        query = _describe_writes(base, hashes=self.force.hashes) if self.force else _COMPACT
+        script = f'{self._in_sandbox(db, query, flags)}\ncp "$scratch/answer" "$part/report"'
+        self._run(shell, "apply the WAL to the copy, and record a compaction", script)
+        result, marks = self._read_copy(shell)
+        if not marks:
+            raise DataError("etcd has recorded no compaction in it")
+        if result.revision < db.revision or (result.revision > db.revision and not self.force):
+            raise DataError(f"its revision went from {db.revision} to {result.revision} in the sandbox")
+        return result, marks
 
     def _path(self, stage: Stage) -> str:
         return f"{self.staging}.{stage.value}"
@@ -128,6 +168,47 @@ read_revision || return 1
 {sandbox.keep('"$part"', self.name, self.client_urls)}
 {sandbox.answer(f"--quota-backend-bytes=-1 {flags}", tls_if)}
 rm -f "$part"/member/wal/*.tmp || return 1"""
+
+
+def _revision_of_backup(shell: Shell, force: Force | None) -> int:
+    """Return the backup's revision; 0 if it is not needed or cannot be read. The comparison reports the latter."""
+    try:
+        return read_database(cast(Remote, shell), force.backup.removesuffix("/db"), read_db()).revision if force else 0
+    except DataError:
+        return 0
+
+
+def _describe_writes(base: int, *, hashes: bool) -> str:
+    """Return the query that compacts, and prints the lines of a `ForcedCopy` about the writes after revision `base`."""
+    is_ahead = f'[ "$revision" -gt {base} ]'
+    # A hash is optional, because the keys are listed without it. The second is that of the current keys alone.
+    first_hash = f'! {is_ahead} || echo "base_hash $(request endpoint hashkv --rev={base})"'
+    second_hash = f'! {is_ahead} || echo "hash $(request compact "$revision" > /dev/null; request endpoint hashkv)"'
+    return rf"""echo "served $revision"
+if ! {is_ahead}; then :
+elif request get key --keys-only --rev={base} > /dev/null 2> refusal; then
+  exec 9< <(launch=exec; request watch --prefix --rev={base + 1} '' < /dev/null)
+  local watch=$!
+  sed "/\"mod_revision\":$revision[,}}]/q" <&9 | grep -o '"key":"[^"]*' | sed 's/.*"/written /' || return 1
+  kill $watch || return 1  # etcd would wait for it when it stops
+else grep -q 'has been compacted' refusal || {{ cat refusal >&2; return 1; }}
+fi
+{first_hash if hashes else ""}
+{_COMPACT}
+{second_hash if hashes else ""}"""
+
+
+def _require_flushed(db: Db) -> str:
+    """Return shell code that fails if the sandbox has served writes that it did not save in the database."""
+    return f"""served=$(sed -n 's/^served //p' "$part/report") && [ "${{served:-0}}" -le {db.revision} ] || {{
+  echo "The sandbox served revision $served, but saved only revision {db.revision}." >&2; return 1; }}"""
+
+
+def _save_report(force: Force, base: int, saved: int, bumped: int) -> str:
+    lines = " ".join(map(quote, (f"backup {force.backup}", f"base {base}", f"saved {saved}", f"bumped {bumped}")))
+    return rf"""report={quote(force.report)}
+printf '%s\n' {lines} >> "$part/report" && install -m 0600 "$part/report" "$report" &&
+  sync "$report" "${{report%/*}}" || return 1"""
 
 
 def _write_marks(offsets: tuple[int, ...], revision: int) -> str:

@@ -175,8 +175,8 @@ rq_watch_size "Copy the data to the sandbox" "$total" "{to}" copy_data && cd / |
 def keep(data: str, name: str, client_urls: Sequence[str]) -> str:
     """Return shell code that makes the sandbox run on the quoted directory `data`, which outlasts it.
 
-    The data must be that of a single member. etcd is not forced, publishes that member's name and client URLs, and is
-    stopped cleanly.
+    The data must be that of a single member, unless the flags force etcd. It publishes that member's name and client
+    URLs, and is stopped cleanly.
     """
     return f"""export kept_data={data} kept_name={quote(name)} kept_urls={quote(",".join(client_urls))}
 chown -R "$uid:$gid" "$kept_data" || return 1"""

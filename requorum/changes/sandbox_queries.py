@@ -10,11 +10,11 @@ PAGE = 20_000
 
 CONNECT = rf"""
   set -o pipefail
-  local tls=() status revision
+  local tls=() launch= status revision
   [[ $endpoint != https:* ]] || tls=(--cacert={sandbox.CERTIFICATE} --cert={sandbox.CERTIFICATE} --key={sandbox.KEY})
   request() {{
-    ETCDCTL_API=3 ETCDCTL_USER=$etcd_login "$etcdctl" --endpoints="$endpoint" "${{tls[@]}}" --dial-timeout="${{limit}}s" \
-      --command-timeout="${{limit}}s" -w json "$@"
+    ETCDCTL_API=3 ETCDCTL_USER=$etcd_login $launch "$etcdctl" --endpoints="$endpoint" "${{tls[@]}}" \
+      --dial-timeout="${{limit}}s" --command-timeout="${{limit}}s" -w json "$@"
   }}
   read_revision() {{
     status=$(request get key --keys-only) && [[ $status =~ '"revision":'([0-9]+) ]] || return 1

@@ -21,6 +21,7 @@ from requorum.diagnosis.verdict.lineage import own_id, removed_by
 from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, known_members, login_advice, reached_hosts
 from requorum.diagnosis.verdict.unstarted import unstarted_members
 from requorum.diagnosis.wording import resume_command, set_lost
+from requorum.facts.bump import is_swapping
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine.system import ASIDE_PREFIX
@@ -336,6 +337,9 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
     if survivor.forced and not survivor.was_found_forced:
         return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _finish())]
+    if is_swapping(survivor):
+        summary = "The point of no return has passed. The data is being replaced with a forced and bumped copy."
+        return [Problem("abort-too-late", marker.survivor, summary, _finish())]
     if survivor.forced_by_marker and len(marker.members) == 1:  # A forced start does not change such a member list.
         summary = "The point of no return has passed. The forced start has begun, and etcd may have new writes."
         return [Problem("abort-too-late", marker.survivor, summary, _finish())]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 
-from requorum.diagnosis.preflight.capacity import has_large_database
+from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database
 from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
@@ -19,6 +19,7 @@ from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import DatabaseBump, Restore
 from requorum.inventory import Inventory
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
@@ -65,7 +66,9 @@ class Role(str, Enum):
     UNVERIFIED_SURVIVOR = "unproven"
     """The survivor, if its data must be compared with the backup after a forced start in this run or an earlier one."""
     BUMPED = "bumped"
-    """The survivor, if its revision is still to be bumped after the forced start."""
+    """The survivor, if its revision is still to be bumped."""
+    FORCED_ON_COPY = "forced-on-copy"
+    """The survivor, if the forced start and the bump are both made on a copy of its data."""
     RESTARTED_LAST = "restarted last"
     """The survivor, if its forced process is restarted only after the joins, when the others carry the quorum."""
 
@@ -208,6 +211,11 @@ class Roles:
             Role.V2_SURVIVOR: survivor & self._with_v2(),
             Role.UNVERIFIED_SURVIVOR: self._unverified_survivor(),
             Role.BUMPED: bumped,
+            Role.FORCED_ON_COPY: {
+                name
+                for name in bumped
+                if self._is_quorum_lost and _can_force_on_copy(reached[name], diagnosis.bump_record)
+            },
             Role.RESTARTED_LAST: self._restarted_last(final) - bumped,
             Role.AFFECTED: affected,
             Role.OTHERS: set(diagnosis.others),
@@ -323,3 +331,12 @@ class Roles:
             or manual_force_flags(facts)
             or (ends_complete and (facts.unit.probe_removed or facts.forced_by))
         }
+
+
+def _can_force_on_copy(facts: HostFacts, bump: DatabaseBump | Restore | None) -> bool:
+    """Return whether the forced start can be made on the copy that is bumped.
+
+    An alarm is repaired on the running member first: CORRUPT blocks the sandbox's reads, and NOSPACE needs a compaction,
+    which etcd would consider done after a bump.
+    """
+    return isinstance(bump, DatabaseBump) and not has_alarm(facts, "CORRUPT") and not is_out_of_space(facts)

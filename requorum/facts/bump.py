@@ -1,4 +1,4 @@
-"""How far the revision bump after a forced start has got on the survivor.
+"""How far the revision bump has got on the survivor.
 
 A bumped copy of the survivor's data is staged while the member is fenced, and then swapped in. Staged data is valid only
 until the old data serves again, so it is discarded unless the swap has begun. Once the swap has begun, it is always finished.
@@ -6,13 +6,66 @@ until the old data serves again, so it is discarded unless the swap has begun. O
 
 from __future__ import annotations
 
+import base64
 import shlex
 from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
 
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Marker, Restore
 from requorum.facts.restore import Stage, stage_of
+from requorum.facts.state.api import Hash, parse_hash
 from requorum.remote.watch import watch_read
+
+
+@dataclass(frozen=True)
+class ForcedCopy:
+    """What happened to a copy between the backup's revision and the bump, after which etcd no longer serves that history.
+
+    It is stored on the survivor as lines of a field's name and its value, so that a resumed run can compare too.
+    """
+
+    backup: str
+    """The path of the backup's database."""
+    base: int
+    """The backup's revision."""
+    served: int
+    """The revision once the WAL was applied."""
+    saved: int
+    """The last revision before the bump. It is above `served` if a lease expired in the sandbox."""
+    bumped: int
+    """The revision that has the keys of `saved`."""
+    written: frozenset[bytes] = frozenset()
+    """The keys that were put or deleted after `base`, up to `served`."""
+    base_hash: Hash | None = None
+    """The forced copy's hash at `base`."""
+    hash: Hash | None = None
+    """The hash of its keys before the bump."""
+
+    @property
+    def lists_writes(self) -> bool:
+        """Whether `written` is known. It is not if the WAL itself has compacted the backup's revision."""
+        return self.served <= self.base or bool(self.written)
+
+    def explains_count(self, difference: int) -> bool:
+        """Return whether the writes can have changed the number of keys by this much."""
+        return abs(difference) <= len(self.written) or not self.lists_writes or self.saved > self.served
+
+
+def parse_forced_copy(text: str) -> ForcedCopy | None:
+    """Parse the stored form of a `ForcedCopy`; None if it is missing or incomplete."""
+    lines = [line.partition(" ")[::2] for line in text.splitlines()]
+    values, hashes = dict(lines), dict[str, Hash]()
+    for name in ("base_hash", "hash"):
+        with suppress(ValueError):
+            hashes[name] = parse_hash(values.get(name, ""))
+    try:
+        base, saved, bumped = (int(values[name]) for name in ("base", "saved", "bumped"))
+        written = frozenset(base64.b64decode(value) for name, value in lines if name == "written")
+        return ForcedCopy(values["backup"], base, int(values.get("served", saved)), saved, bumped, written, **hashes)
+    except (KeyError, ValueError):
+        return None
 
 
 def staging_id(recovery: str) -> str:
@@ -36,10 +89,11 @@ def bump_stage(facts: HostFacts) -> Stage | None:
 
 
 def has_bump_copy(facts: HostFacts) -> bool:
-    """Return whether the bump has taken its space on a survivor that is still alone: staged data, or the old data."""
-    if facts.marker is None or not facts.needs_verification:
+    """Return whether the bump has taken its space on a survivor that no host has joined: staged data, or the old data."""
+    if facts.own_marker is None:
         return False
-    return bump_stage(facts) is not None or aside_id(facts.marker.recovery) in facts.machine.data_aside
+    has_old_data = facts.needs_verification and aside_id(facts.own_marker.recovery) in facts.machine.data_aside
+    return bump_stage(facts) is not None or has_old_data
 
 
 def is_swapping(facts: HostFacts) -> bool:

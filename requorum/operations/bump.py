@@ -1,9 +1,9 @@
-"""Bump the revision of a forced survivor on a copy of its data. `facts.bump` describes the stages."""
+"""Bump the revision of the survivor on a copy of its data. `facts.bump` describes the stages."""
 
 from __future__ import annotations
 
 from requorum.changes import Change
-from requorum.changes.bump import StageBump
+from requorum.changes.bump import Force, StageBump
 from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
@@ -18,7 +18,7 @@ _SANDBOX = "/var/lib/requorum/bump-sandbox"
 """It contains etcd's log and no data, which stays in the staging directory."""
 
 
-def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore) -> list[Change]:
+def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore, force: Force | None = None) -> list[Change]:
     """Put a bumped copy of the stopped member's data into the staging directory. The member's data is only read."""
     if isinstance(bump, Restore):
         return _stage_restore(facts, recovery, bump)
@@ -35,6 +35,7 @@ def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore) -> list
             version=facts.machine.etcd_version,
             user=facts.advisor.owner(facts),
             loading=seconds_to_load(facts),
+            force=force,
         )
     ]
 
@@ -83,9 +84,20 @@ def settle(facts: HostFacts) -> list[Change]:
     return [removal(facts.name, _staging(facts, recovery))]
 
 
+def discard(facts: HostFacts, recovery: str) -> list[Change]:
+    """Discard what was staged. Call this only before `swap`."""
+    return [DiscardRestored(facts.name, _staging(facts, recovery))]
+
+
+def discard_unused(facts: HostFacts) -> list[Change]:
+    """Discard a copy that an earlier run has staged, if its swap never began."""
+    is_unused = bump_stage(facts) in (Stage.PARTIAL, Stage.STAGED) and not is_swapping(facts)
+    return discard(facts, facts.marker.recovery) if facts.marker and is_unused else []
+
+
 def cancel(facts: HostFacts, recovery: str) -> list[Change]:
     """Discard what was staged, and start etcd on its old data. Call this only before `swap`."""
-    return [DiscardRestored(facts.name, _staging(facts, recovery)), *start(facts)]
+    return [*discard(facts, recovery), *start(facts)]
 
 
 def start(facts: HostFacts) -> list[Change]:

@@ -32,6 +32,7 @@ from tests.releases import SECOND
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
 POD = b"/registry/pods/default/web"
 COMPACTED = "required revision has been compacted"
+COUNT_STARTS = "journalctl -b -u etcd | grep -c 'Started etcd'"
 ANNOUNCED = "The revision will be bumped by 1,000,000,000"
 
 
@@ -108,10 +109,13 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     planned = run(lab, "--plan", inventory=inventory)
     assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[ANNOUNCED, "compacted revision by"])
 
+    starts = int(lab.run(SURVIVOR, COUNT_STARTS).stdout)
     with writing(lab) as acknowledged:
         done = run(lab, inventory=inventory)
     assert done.exit == 0, done.output
-    assert min(acknowledged.values()) < MARGIN < max(acknowledged.values()), "nothing was written on both sides"
+    assert min(acknowledged.values()) > MARGIN, "a client was served before the bump"
+    assert "not fully compared" not in done.flat
+    assert int(lab.run(SURVIVOR, COUNT_STARTS).stdout) == starts + 1
     kept = writer.read_all(lab, SURVIVOR)
     assert {key: kept[key].mod_revision for key in acknowledged if key in kept} == acknowledged
     assert COMPACTED in watch(lab, SURVIVOR, seen)
@@ -139,21 +143,44 @@ def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
     seen = lose_ahead_of_survivor(lab)
     lab.boot(*LOST, wipe=True)
     kill_after(lab, "StageBump")
-    # The old data serves again before the next attempt, so what was staged lacks this write.
-    killed = sabotaged(lab, {"change": "StartEtcd", "how": "after"})
-    assert killed.returncode == -9, killed.stdout
-    wait.until(lambda: lab.healthy(SURVIVOR), "the survivor serves", 30)
-    assert put(lab, lab.host(SURVIVOR), b"/between-attempts", b"acknowledged") < MARGIN
+    aborted = run(lab, "--abort")
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert not list(lab.data_directory(SURVIVOR).glob("*-bump*"))
+    kill_after(lab, "StageBump")
 
     kill_after(lab, "MoveAside .*before-bump")
     lab.power_off(SURVIVOR)
     assert not (lab.data_directory(SURVIVOR) / "member").exists()
     lab.boot(SURVIVOR)
+    assert "The point of no return has passed" in run(lab, "--abort").flat
     kill_after(lab, "InstallRestored")
     kill_after(lab, "RemoveStaging")
 
-    assert_recovered(run(lab), "unfinished", "3 of 3 members")
+    done = run(lab)
+    assert_recovered(done, "unfinished", "3 of 3 members")
+    assert "not fully compared" not in done.flat
     assert_cluster_complete(lab, writes)
+    assert COMPACTED in watch(lab, LOST[0], seen)
+    assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
+
+
+@pytest.mark.full
+def test_cluster_that_was_forced_without_a_bump_is_bumped_later(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(release="trixie")
+    seen = lose_ahead_of_survivor(lab)
+    lab.boot(*LOST, wipe=True)
+    off, on = (
+        edited(lab, tmp_path / f"{value}.yaml", ("\netcd:\n", f"\netcd:\n  bump_revision: {value}\n"))
+        for value in ("false", "true")
+    )
+    # The old data serves again before the next attempt, so what was staged lacks the write below.
+    for change, inventory in (("StageBump", on), ("StartEtcd", off), ("StageBump", on), ("StartEtcd", on)):
+        killed = sabotaged(lab, {"change": change, "how": "after"}, inventory=inventory)
+        assert killed.returncode == -9, killed.stdout
+    wait.until(lambda: lab.healthy(SURVIVOR), "the survivor serves", 30)
+    assert put(lab, lab.host(SURVIVOR), b"/between-attempts", b"acknowledged") < MARGIN
+
+    assert_recovered(run(lab, inventory=on), "unfinished", "3 of 3 members")
     assert writer.read_all(lab, LOST[0])[b"/between-attempts"].value == b"acknowledged"
     assert COMPACTED in watch(lab, LOST[0], seen)
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])

@@ -18,8 +18,6 @@ pytestmark = pytest.mark.full
 @pytest.mark.parametrize("release", ["bookworm", "trixie"])
 def test_hashes_are_enough(labs: Labs, release: str) -> None:
     """The keys are those of Kubernetes, so the revision is bumped too."""
-    # The backup needs no sandbox, because the running survivor reported its hash while it was copied.
-    sandbox_exits = {"test_compare_with_backup": [], "test_bump_revision": [0]}
     lab, rng = labs(release=release), random.Random(1)
     for number in range(20):
         put(lab, lab.host("etcd-0"), b"/registry/secrets/default/%d" % number, rng.randbytes(200_000))
@@ -28,11 +26,10 @@ def test_hashes_are_enough(labs: Labs, release: str) -> None:
     done = run(lab)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     commands = [entry.record for entry in entries(done) if isinstance(entry.record, CommandRan)]
-    for step, exits in sandbox_exits.items():
-        ran = [one for one in commands if one.step.startswith(f"{step}[")]
-        assert [one.exit for one in ran if "hash_copy" in one.command] == exits, ran
-        assert exits or [one for one in ran if "hashkv" in one.command and one.exit == 0], ran
-        assert not [one for one in ran if "next_page" in one.command], "the keys were listed"
+    ran = [one for one in commands if one.step.startswith("test_compare_with_backup[")]
+    assert [one.exit for one in ran if "hash_copy" in one.command] == [0], ran
+    assert [one for one in ran if "hashkv" in one.command and one.exit == 0], ran
+    assert not [one for one in ran if "next_page" in one.command], "the keys were listed"
     assert "not fully compared" not in done.flat
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []

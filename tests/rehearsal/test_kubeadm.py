@@ -15,6 +15,7 @@ from lab.kubelet import MANIFESTS
 from requorum.etcd.bump import MARGIN
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import edited
 from tests.rehearsal.kubeadm_clusters import (
     VERSION,
     ApiLoad,
@@ -30,6 +31,7 @@ from tests.rehearsal.kubeadm_clusters import (
 from tests.rehearsal.power_loss import without_leader
 from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_outcome, declared_lost, not_undone, run
+from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_init import init_and_check
 
 LOST, SURVIVOR = ["cp-0", "cp-1"], "cp-2"
@@ -195,16 +197,18 @@ def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(
 
 
 @pytest.mark.full
-def test_killed_runs_are_resumed(lab: Lab) -> None:
+def test_killed_runs_are_resumed(lab: Lab, tmp_path: Path) -> None:
     objects = create(lab, SURVIVOR, "before")
     lab.power_off(*LOST)
     boot_emptied(lab)
 
-    kill_after(lab, "SetManifestForce")
+    unbumped = edited(lab, tmp_path / "unbumped.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: false\n"))
+    killed = sabotaged(lab, {"change": "SetManifestForce", "how": "after"}, inventory=unbumped)
+    assert killed.returncode == -9, killed.stdout
     assert "--force-new-cluster" in lab.run(SURVIVOR, "cat /etc/kubernetes/manifests*/etcd.yaml").stdout
     lab.power_off(SURVIVOR)
     lab.boot(SURVIVOR)
-    for where in ("RunPod", "StageBump", "InstallRestored", "AddMember", "test_join[cp-1.example.com] change 2"):
+    for where in ("StageBump", "InstallRestored", "RunPod", "AddMember", "test_join[cp-1.example.com] change 2"):
         kill_after(lab, where)
     assert_recovered(run(lab), "unfinished", "3 of 3 members")
     assert_control_plane(lab, objects)

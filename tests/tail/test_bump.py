@@ -2,35 +2,44 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from requorum.backups.key_store import SnapshotStore
 from requorum.changes import bump
 from requorum.changes.base import ChangeFailedError
+from requorum.engine.comparisons.hashes import DatabaseFile, has_hashes_of_copy
+from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
+from requorum.etcd.storage.backend import read_image
+from requorum.facts.bump import parse_forced_copy
 from requorum.facts.marker import DatabaseBump
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.test_copy_comparison import facts_of
 from tests.tail.test_snapshot_restore import BUMP, KEYS, FakeRemote, ctl, put
 
 
 class FakeHost(FakeRemote):
     """Other tests run etcd on this machine too, so this host does not look for running ones."""
 
-    def run(self, script, *, seconds, **_):
-        return super().run(script.replace("! etcd_lives", "true"), seconds=seconds)
+    def run(self, script, *, seconds, stdin=b"", **_):
+        return super().run(script.replace("! etcd_lives", "true"), seconds=seconds, stdin=stdin)
 
 
 def everything(member: Member, revision: int = 0) -> dict:
     return member.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
 
 
-def stop_and_stage(member: Member) -> Path:
+def stop_and_stage(member: Member, force: bump.Force | None = None) -> Path:
     member.process.terminate()
     member.process.wait(60)
     snap, wal, staging = member.data / "member/snap", member.data / "member/wal", member.folder / "bump"
     original = (snap / "db").read_bytes()
     paths = map(str, (snap, wal, staging, member.folder / "scratch"))
-    change = bump.StageBump("etcd-0", *paths, DatabaseBump(0, 0, BUMP), member.name, (), member.etcd.version)
+    change = bump.StageBump(
+        "etcd-0", *paths, DatabaseBump(0, 0, BUMP), member.name, (), member.etcd.version, force=force
+    )
     assert change.do(FakeHost(member))
     assert (snap / "db").read_bytes() == original
     return staging.with_suffix(".staged")
@@ -68,6 +77,51 @@ def test_only_the_revision_changes(etcds: list[Etcd], tmp_path: Path, was_compac
             assert put(joiner, {b"later": b"x"}) == revision + 2
             assert everything(member)["kvs"] == everything(joiner)["kvs"]
             assert member.hash_at(revision + 2) == joiner.hash_at(revision + 2)
+
+
+@pytest.mark.parametrize("is_behind", [True, pytest.param(False, marks=pytest.mark.full)])
+def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) -> None:
+    """If the database is behind the WAL, those writes keep their revisions, and explain the differences from the backup."""
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 2) as cluster:
+            member, backup, report = cluster.members[0], cluster.folder / "db", cluster.folder / "report"
+            ctl(member, "compact", "--physical", str(put(member, {b"kept": b"x"})))
+            base = put(member, {b"gone": b"x", b"changed": b"x"})
+            until("the flush", lambda m=member, to=backup, at=base: copy_revision(m, to) == at)
+            if is_behind:
+                ctl(member, "del", "gone")
+                put(member, {b"changed": b"y", b"new": b"y"})
+            before = everything(member)
+            for lease in "12":  # Later entries save the commit index of the writes.
+                member.client(30).call("lease/grant", TTL="3600", ID=lease)
+            cluster.kill()
+            (member.data / "member/snap/db").write_bytes(backup.read_bytes())
+
+            force = bump.Force(str(backup), str(report), is_behind, etcd.supports_hash)
+            member.directory = stop_and_stage(member, force).name
+            member.start([member])
+            until("the member, alone and without the flag", member.serves)
+            after, revision = everything(member), int(before["header"]["revision"]) + BUMP
+            assert after["kvs"] == before["kvs"]
+            assert after["header"] | {"raft_term": 0} == before["header"] | {"raft_term": 0, "revision": str(revision)}
+
+            copy, host = parse_forced_copy(report.read_text()), FakeHost(member)
+            store = SnapshotStore(backup.read_bytes())
+            assert (copy.bumped, copy.written) == (revision, {b"gone", b"changed", b"new"} if is_behind else set())
+            comparison = KeyComparison(host, SavedKeys(store), "backup", copy)
+            assert comparison.describe(revision) == ([], None)
+            if is_behind:
+                unexplained = replace(comparison, copy=replace(copy, written=frozenset({b"changed"})))
+                assert unexplained.describe(revision)[0] == ["gone: missing", "new: not in the backup"]
+                file = DatabaseFile(host, facts_of(member), str(backup), store.db, str(cluster.folder / "scratch"))
+                assert has_hashes_of_copy(host, file.facts, file, copy) == etcd.supports_hash
+                for wrong in (replace(copy, hash=copy.base_hash), replace(copy, base_hash=copy.hash)):
+                    assert not has_hashes_of_copy(host, file.facts, file, wrong)
+
+
+def copy_revision(member: Member, to: Path) -> int:
+    member.copy_database(to)
+    return read_image(to.read_bytes()).revision
 
 
 def test_copy_that_is_not_bumped_is_not_staged(etcds: list[Etcd], tmp_path: Path, monkeypatch) -> None:

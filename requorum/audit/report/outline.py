@@ -68,6 +68,7 @@ MEANINGS = {
     "test_raise_full_member_quota": Meaning("restart", "serving", "restarting"),
     "test_remove_member_probe": Meaning("restart", "serving", "restarting"),
     "test_bump_revision": Meaning("bump", "serving", "restarting"),
+    "test_force_and_bump_copy": Meaning("bump"),
     "test_move_data_aside": Meaning("move data"),
     "test_peer_urls": Meaning("peer URLs", changes_members=True),
     "test_commit_wal": Meaning("commit WAL"),

@@ -19,6 +19,7 @@ from requorum.changes.snapshot_trial import checksum_query, hash_script, hashkv_
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
 from requorum.etcd.storage.backend import Db
+from requorum.facts.bump import ForcedCopy
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL, PROBE
 from requorum.facts.state import key_pages
@@ -150,6 +151,20 @@ def has_same_hash(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped_t
         return False
 
 
+def has_hashes_of_copy(remote: Remote, facts: HostFacts, file: DatabaseFile, copy: ForcedCopy) -> bool:
+    """Return whether hashes show that the forced copy had the file's keys, and that the member has the copy's."""
+    if copy.saved == copy.base:
+        return has_same_hash(remote, facts, file, copy.bumped)
+    if copy.base_hash is None or copy.hash is None:
+        return False
+    try:
+        # Up to 3.4, etcd hashes a compacted revision only while it is the current one.
+        served = hash_store(remote, facts, copy.bumped)
+        return served.value == copy.hash.value and bool(_is_hash_of(file, copy.base_hash, 0))
+    except (RemoteError, ValueError):
+        return False
+
+
 def _compare_hashkv(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped_to: int) -> bool | None:
     """Compare by etcd's own hash, which depends on the last compaction. Return None if it does not apply."""
     db = file.db
@@ -159,6 +174,11 @@ def _compare_hashkv(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped
         served = hash_store(remote, facts, bumped_to or db.revision, or_current=False)
     except UnexpectedOutputError:
         return None
+    return _is_hash_of(file, served, bumped_to)
+
+
+def _is_hash_of(file: DatabaseFile, served: Hash, bumped_to: int) -> bool | None:
+    db = file.db
     if served.compact_revision < db.compact_revision:
         return None
     earlier = None if bumped_to else file.saved_hash()

@@ -19,6 +19,7 @@ from requorum.backups.key_store import KeyValue, SnapshotStore
 from requorum.changes.backup import DIGEST
 from requorum.engine.comparisons.hashes import COMPACTED
 from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
+from requorum.facts.bump import ForcedCopy
 from requorum.facts.shell import CTL
 from requorum.facts.state import key_pages
 from requorum.remote import Remote
@@ -96,6 +97,8 @@ class KeyComparison:
     saved: SavedKeys
     source: str
     """What the messages call the database, such as "snapshot"."""
+    copy: ForcedCopy | None = None
+    """The writes that the member has in addition to the saved keys. They are no differences."""
 
     def describe(self, revision: int) -> tuple[list[str], int | None]:
         """Describe the first keys that differ at a revision.
@@ -143,8 +146,15 @@ class KeyComparison:
         listed = _list_keys(self.remote, (page.start, end), revision, limit, self.saved.page_bytes)
         served = {one.key: one for one in listed if not page.end or one.key < page.end}
         for key in sorted(saved.keys() | served.keys()):
-            if saved.get(key) != served.get(key):
+            if saved.get(key) != served.get(key) and not self._was_written(key, saved.get(key), served.get(key)):
                 yield key, saved.get(key), served.get(key)
+
+    def _was_written(self, key: bytes, saved: KeyValue | None, served: KeyValue | None) -> bool:
+        copy = self.copy
+        if copy is None or (served is not None and served.mod_revision <= copy.base):
+            return False
+        may_have_expired = served is None and saved is not None and saved.lease != 0 and copy.saved > copy.served
+        return key in copy.written or not copy.lists_writes or may_have_expired
 
     def _describe(self, difference: Difference) -> str:
         """Describe a difference without showing a value."""

@@ -8,21 +8,31 @@ from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar
 
 from requorum import invocation
+from requorum.changes import Change
+from requorum.changes.bump import Force
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import command as command_line
 from requorum.engine.bump import has_v2_data
-from requorum.engine.comparisons.hashes import DatabaseFile, count_keys, has_same_hash, page_bounds
+from requorum.engine.comparisons.hashes import (
+    SMALL_BYTES,
+    DatabaseFile,
+    count_keys,
+    has_hashes_of_copy,
+    has_same_hash,
+    page_bounds,
+)
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.survey.member_data import fetched_store, predict_keys
 from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.bump import aside_id, is_bumped, revision_of
+from requorum.facts.bump import ForcedCopy, aside_id, is_bumped, parse_forced_copy, revision_of
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.state.database import read_database
-from requorum.operations.bump import staged_snap_dir
+from requorum.operations.bump import stage, staged_snap_dir
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
 from requorum.remote import RemoteError, harmless
@@ -56,21 +66,41 @@ def compare_with_backup(cluster: Cluster) -> tuple[list[Problem], str]:
         database = str(cluster.backup.database(cluster.survivor.surveyed))
     else:
         database = find_in_last_copy(cluster, "data", "member/snap/db")
+    copy = _read_forced_copy(cluster)
+    if copy and database and (copy.backup == database or cluster.diagnosis.verdict is not Verdict.LOST):
+        return compare_with_database(cluster, copy.backup, copy.bumped, copy)
     if not database:
         return [], describe_missing_copy(cluster, "data")
     problems, skipped = compare_with_database(cluster, database)
-    # A bump compacts the backup's revision, and is made only after the complete comparison.
+    # A bump of a running survivor compacts the backup's revision, and is made only after the complete comparison.
     return problems, "" if is_bumped(cluster.survivor.surveyed) else skipped
 
 
-def compare_with_database(cluster: Cluster, database: str, at: int = 0) -> tuple[list[Problem], str]:
+def _report_path(cluster: Cluster) -> str:
+    return str(cluster.backup.directory / f"etcd-bump-{cluster.recovery}.txt")
+
+
+def _read_forced_copy(cluster: Cluster) -> ForcedCopy | None:
+    """Return the report on the copy that was forced and bumped; None unless the survivor runs on such a copy."""
+    if cluster.marker.database_bump is None:
+        return None
+    remote = cluster.run.remotes[cluster.survivor.name]
+    result = remote.run(f"cat {shlex.quote(_report_path(cluster))}", seconds=30)  # not recorded: the output has keys
+    copy = parse_forced_copy(result.stdout)
+    return copy if copy and cluster.survivor.status.revision >= copy.bumped else None
+
+
+def compare_with_database(
+    cluster: Cluster, database: str, at: int = 0, copy: ForcedCopy | None = None
+) -> tuple[list[Problem], str]:
     """Compare the survivor's keys with a database on its host. The result is that of `compare_with_backup`.
 
-    `at` is the survivor's revision that corresponds to the database's newest one, if they differ.
+    `at` is the survivor's revision that corresponds to the database's newest one, if they differ. With `copy`, it also
+    has the writes that were only in the WAL.
     """
-    kind = "bump" if at else "v3"
+    kind = "bump" if at and not copy else "v3"
     try:
-        differing, skipped = _compare(cluster, database, at)
+        differing, skipped = _compare(cluster, database, at, copy)
     except (DataError, OSError) as error:
         if kind in cluster.run.inventory.decisions.differences:
             return [], f"{database} cannot be read, which `--accept-difference {kind}` accepts: {error}"
@@ -116,7 +146,7 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) 
     return str(paths.directory / last[0]) if last else ""
 
 
-def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
+def _compare(cluster: Cluster, database: str, at: int, copy: ForcedCopy | None) -> tuple[list[str], str]:
     """Return the keys that differ from a copied database, and what could not be compared."""
     survivor = cluster.survivor
     remote, facts = cluster.run.remotes[survivor.name], survivor.surveyed
@@ -125,12 +155,14 @@ def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
         db = read_database(remote, database.removesuffix("/db"), read_db())
         # The survivor is asked first, because the rest can outlast Kubernetes' compaction. That would hide missing keys.
         count = count_keys(remote, facts, at or db.revision)
-        if has_same_hash(remote, facts, DatabaseFile(remote, facts, database, db, str(cluster.backup.sandbox)), at):
+        file = DatabaseFile(remote, facts, database, db, str(cluster.backup.sandbox))
+        if has_hashes_of_copy(remote, facts, file, copy) if copy else has_same_hash(remote, facts, file, at):
             return [], ""
         with fetched_store(remote, database) as store:
-            comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, facts)), "backup")
+            comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, facts)), "backup", copy)
             differing, left_out = retry_once(lambda: comparison.describe(at or db.revision))
-            if left_out is not None and count not in (None, store.key_count):
+            surplus = 0 if left_out is None or count is None else count - store.key_count
+            if surplus and not (copy and copy.explains_count(surplus)):
                 differing.append(f"{count} keys instead of {store.key_count}, before the revision was compacted")
     except UnexpectedOutputError as error:
         if not survivor.is_healthy():
@@ -140,7 +172,7 @@ def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
         f"revision {db.revision} has been compacted, so only the keys that still exist and were not written since "
         "were compared"
     )
-    return differing, "" if left_out is None else compacted
+    return differing, "" if left_out is None and (copy is None or copy.lists_writes) else compacted
 
 
 def retry_once(read: Callable[[], Result]) -> Result:
@@ -167,6 +199,17 @@ class BumpCheck:
         self._remote = cluster.run.remotes[self._facts.name]
         self.old_data = f"{self._facts.conf.data_dir}/{aside_directory(aside_id(cluster.recovery))}"
         """The directory to which the data from before the bump is moved."""
+
+    def stage_forced_copy(self) -> list[Change]:
+        """Return the changes that force and bump a copy of the stopped survivor's data."""
+        cluster, facts = self._cluster, self._facts
+        force = Force(
+            str(cluster.backup.database(facts)),
+            _report_path(cluster),
+            has_unapplied_writes=cluster.survivor.data.unapplied_writes != 0,
+            hashes=facts.supports_hash and database_bytes(facts) > SMALL_BYTES,
+        )
+        return stage(facts, cluster.recovery, self.record, force)
 
     def check_nothing_lost(self) -> list[Problem]:
         """Return a problem if the stopped survivor has anything that the bump would lose, or apply at another revision."""

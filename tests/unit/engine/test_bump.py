@@ -304,3 +304,20 @@ def test_v2_data_is_found(tmp_path: Path, file: str, content: bytes, expected: s
     (tmp_path / file).write_bytes(content)
     command = ["bash", "-c", v2_data_command(str(tmp_path), str(tmp_path))]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip() == expected
+
+
+def test_only_a_new_forced_start_with_a_sandbox_is_made_on_the_copy(tmp_path: Path, marker: Marker) -> None:
+    already_forced = forced(healthy(0, ALONE), marker)
+    for survivor, expected in ((current(stopped(0)), names(0)), (restoring(stopped(0)), ()), (already_forced, ())):
+        run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+        assert (run.hosts(Role.BUMPED), run.hosts(Role.FORCED_ON_COPY)) == (names(0), expected)
+
+
+def test_copy_from_before_the_point_of_no_return_is_made_again(tmp_path: Path) -> None:
+    sizes = {"data_used": 2 << 30, "data_free": 1 << 30, "backup_free": 9 << 30}
+    fenced = stopped(0, fenced=True, marker=first_marker(tmp_path, current(stopped(0))))
+    survivor = current(fenced, data_entries=("member", f"{STAGING}.staged"), **sizes)
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+    assert run.hosts(Role.FORCED_ON_COPY) == names(0)
+    assert check_host(survivor, run.inventory.backup.directory, survivor=name(0)) == []
+    assert [type(one).__name__ for one in operations.bump.discard_unused(survivor)] == ["DiscardRestored"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
@@ -17,6 +18,7 @@ from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.facts.bump import parse_forced_copy
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.backup import BackupPaths
@@ -98,6 +100,7 @@ def cluster(directory: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluste
     run = SimpleNamespace(inventory=inventory(), remotes={name(0): LocalShell()})
     paths = BackupPaths(PurePosixPath(directory), RECOVERY, None)
     found = SimpleNamespace(survivor=survivor, run=run, backup=paths, diagnosis=SimpleNamespace(verdict=verdict))
+    found.marker = recovery_marker()
     return cast("Cluster", found)
 
 
@@ -105,7 +108,7 @@ def cluster(directory: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluste
 def compared_databases(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Return the list to which each compared database is added."""
     found: list[str] = []
-    monkeypatch.setattr(verify_survivor, "_compare", lambda _, database, at: found.append(database) or ([], ""))
+    monkeypatch.setattr(verify_survivor, "_compare", lambda _, database, *__: found.append(database) or ([], ""))
     return found
 
 
@@ -214,3 +217,23 @@ def test_a_transient_error_does_not_skip_the_comparison() -> None:
 def test_only_a_forced_survivor_needs_verification(tmp_path: Path) -> None:
     assert FORCED.needs_verification
     assert not facts(0, marker=recovery_marker()).needs_verification
+
+
+@pytest.mark.parametrize(
+    ("report", "differs", "is_complete"),
+    [
+        (f"saved {REVISION}", True, True),
+        (f"saved {REVISION + 1}\nwritten {b64encode(KEYS[0].key).decode()}", False, True),
+        (f"saved {REVISION + 1}\nwritten {b64encode(KEYS[1].key).decode()}", True, True),
+        (f"saved {REVISION + 1}", False, False),
+    ],
+    ids=["no writes", "deleted in the WAL", "another key written", "compacted in the WAL"],
+)
+def test_only_the_wal_explains_a_missing_key_after_a_bump(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, report: str, differs: bool, is_complete: bool
+) -> None:
+    backup, bumped = cluster(tmp_path).backup.database(leaderless(0)), REVISION + 1000
+    copy = parse_forced_copy(f"backup {backup}\nbase {REVISION}\n{report}\nbumped {bumped}\n")
+    monkeypatch.setattr(verify_survivor, "_read_forced_copy", lambda _: copy)
+    differing, note = compared(tmp_path, {bumped: KEYS[1:]})
+    assert (differing, not note) == ([f"{FIRST}: missing"] * differs, is_complete)
