@@ -12,7 +12,7 @@ from lab.parallel import in_parallel
 from lab.spec import ON_MASTERS
 from lab.writer import Write
 from requorum.platforms.openshift.fixture import NO_OC
-from tests.rehearsal.hazards import put_other_etcd
+from tests.rehearsal.hazards import edited, put_other_etcd
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
 from tests.rehearsal.runbook_runs import (
     Done,
@@ -45,7 +45,10 @@ NOT_BY_OC = "cat /backup/*/saved-on-the-host.txt; find /var/lib/etcd -name 'requ
 """Prints the note of a snapshot that was not saved by `oc exec`, and any partial snapshot in the pod's data."""
 
 FORCE_FLAG_CHANGE = {"container": 8, "static-pod": 3}
-"""The number of the change in step 42 that writes the force flag to etcd.conf. The next change starts etcd."""
+"""The number of the change in step 42 that writes the force flag to etcd.conf. The next change starts etcd.
+
+With a bump, a static pod's two changes install the forced copy instead.
+"""
 
 MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
 AS_JSON = "import json, sys, yaml; print(json.dumps(yaml.safe_load(sys.stdin)))"
@@ -211,14 +214,14 @@ def test_another_etcd_on_the_host(labs: Labs, runtime: str) -> None:
 
 @full
 @each_runtime
-def test_abort_before_the_forced_start(labs: Labs, runtime: str) -> None:
+def test_abort_before_the_forced_start(labs: Labs, tmp_path: Path, runtime: str) -> None:
     """The flag is in etcd.conf, but etcd has not started with it. Manifests, units and etcd.conf are restored."""
     lab = given(labs, runtime)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     before, survivor = files(lab), lab.host(survivor_of(lab))
-    killed = sabotaged(
-        lab, {"point": f"test_force_new_cluster[{survivor.name}] change {FORCE_FLAG_CHANGE[runtime]}", "how": "after"}
-    )
+    unbumped = edited(lab, tmp_path / "unbumped.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: false\n"))
+    point = f"test_force_new_cluster[{survivor.name}] change {FORCE_FLAG_CHANGE[runtime]}"
+    killed = sabotaged(lab, {"point": point, "how": "after"}, inventory=unbumped)
     assert killed.returncode == -9, killed.stdout
     assert "ETCD_FORCE_NEW_CLUSTER=true\n" in lab.run(survivor, "cat /etc/etcd/etcd.conf").stdout
     done = run(lab, "--abort")
