@@ -15,7 +15,7 @@ from datetime import datetime, timezone
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO, Protocol
+from typing import IO, Any, Protocol
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
@@ -38,7 +38,13 @@ from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
+from requorum.engine.survey.surveyor import (
+    ClientHostSurveyor,
+    PendingRead,
+    Surveyor,
+    UnexpectedOutputError,
+    as_unreachable,
+)
 from requorum.etcd.bump import Bump
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -50,12 +56,15 @@ from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import Lock, LockedError
+from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
 
 _PER_PROCESS = (
     "journal",
+    "diallers",
+    "_awaited",
     "remotes",
     "surveyor",
     "client_host_surveyor",
@@ -120,16 +129,21 @@ class Run:
 
     def __post_init__(self) -> None:
         self.given = self.inventory.decisions
-        self._open()
+        self._open(dict.fromkeys(self.inventory.all_names))
 
-    def _open(self) -> None:
-        """Create what each process has for itself."""
+    def _open(self, unreached: Mapping[str, Silence | None]) -> None:
+        """Create what each process has for itself. `unreached` are the hosts that have not responded yet."""
         self._step = StepLocal("")
         self._running: dict[str, str] = {}
         self._roles: Roles | None = None
         self.journal = Journal(self.folder / "journal.jsonl")
         hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
-        self.remotes = {h.name: Remote(h, on_command=self._record_command, owner=self.token) for h in hosts}
+        self.diallers = {h.name: Dialler(h, unreached[h.name]) for h in hosts if h.name in unreached}
+        self._awaited: dict[str, PendingRead] = {}
+        self.remotes = {
+            h.name: Remote(h, on_command=self._record_command, owner=self.token, dialler=self.diallers.get(h.name))
+            for h in hosts
+        }
         for name, facts in self.reached.items():
             self.remotes[name].variables = facts.variables
         members = {name: self.remotes[name] for name in self.inventory.host_names}
@@ -147,13 +161,14 @@ class Run:
         self.resources: dict[str, Resource] = {}
         self.surveyed_at = time.monotonic()
 
-    def __getstate__(self) -> dict[str, object]:
+    def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs. It opens its own connections, journal and lock."""
-        return {key: value for key, value in self.__dict__.items() if key not in _PER_PROCESS}
+        shared = {key: value for key, value in self.__dict__.items() if key not in _PER_PROCESS}
+        return shared | {"diallers": {name: found for name, one in self.diallers.items() if (found := one.silence)}}
 
-    def __setstate__(self, state: dict[str, object]) -> None:
+    def __setstate__(self, state: dict[str, Any]) -> None:
         self.__dict__.update(state)
-        self._open()
+        self._open(state["diallers"])
         if self.mode == "plan":
             self.make_model()
 
@@ -336,7 +351,42 @@ class Run:
         )
 
     def inspect_hosts(self) -> None:
-        """Survey every host once."""
+        """Survey every host. A host that has not responded yet counts as unreachable, until `finish_dials`."""
+        try:
+            self._read_hosts()
+        except UnexpectedOutputError:  # A slow host may have what was missing, such as the Compose project.
+            if not self._await_dials([name for name, one in self.diallers.items() if one.silence]):
+                raise
+            self._read_hosts()
+
+    @property
+    def unanswered(self) -> list[str]:
+        """The hosts that are unreachable in the survey, which has not waited out their timeout."""
+        unreachable = (name for name, facts in self.all_hosts.items() if isinstance(facts, UnreachableHost))
+        return [name for name in unreachable if name in self.diallers and self.diallers[name].is_provisional]
+
+    def finish_dials(self) -> None:
+        """Wait out the timeout of the `unanswered` hosts, and bring the survey up to date."""
+        names = self.unanswered
+        if self._await_dials(names):
+            self._read_hosts()
+            return
+        failed = {name: as_unreachable(name, found.error) for name in names if (found := self.diallers[name].silence)}
+        self.survey = {name: failed.get(name, facts) for name, facts in self.survey.items()}
+        self.client_hosts = {name: failed.get(name, facts) for name, facts in self.client_hosts.items()}
+        if self.changes and failed.keys() & self.survey.keys():
+            self.survey |= self.surveyor.probe_ports_again(self.survey)
+
+    def _await_dials(self, names: Sequence[str]) -> bool:
+        """Wait for the first dial to each of these hosts, and return whether any has responded."""
+        silences = {name: self.diallers[name].silence for name in names}
+        self._awaited = {n: PendingRead("facts", time.monotonic() - one.seconds) for n, one in silences.items() if one}
+        for name in names:
+            self.diallers[name].finish_first_dial()
+        self._awaited = {}
+        return any(self.diallers[name].silence is None for name in names)
+
+    def _read_hosts(self) -> None:
         with ThreadPoolExecutor(max_workers=1) as pool:
             client_hosts = pool.submit(self.client_host_surveyor.all)
             self.survey = self.surveyor.all()
@@ -350,7 +400,7 @@ class Run:
 
     def pending_hosts(self) -> dict[str, PendingRead]:
         """Return the reads that `inspect_hosts` is waiting for, by host. It is safe to call this from another thread."""
-        return self.surveyor.pending() | self.client_host_surveyor.pending()
+        return self.surveyor.pending() | self.client_host_surveyor.pending() | self._awaited
 
     def client_notes(self) -> list[str]:
         """Return what the operator should know about the platforms once the verdict is given."""
@@ -497,6 +547,8 @@ class Run:
 
     def close(self) -> None:
         """Close every connection and release the lock."""
+        for dialler in self.diallers.values():
+            dialler.close()
         for remote in self.remotes.values():
             remote.close()
         for resource in self.resources.values():

@@ -57,6 +57,8 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     alluredir.take_over(config)
     if run.changes:
         run.share_lock()
+        for dialler in run.diallers.values():
+            dialler.watch()
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
 
 

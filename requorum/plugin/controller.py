@@ -162,7 +162,9 @@ class Controller(StepRunner):
             run.take_lock(seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
         with reporting_progress(run, self._write, self._status):
-            inspection.examine(run, breaking)
+            inspection.examine(run, breaking, may_go_ahead=may_change)
+            if run.unanswered and (put_back.find_sources(run) or early_fence.find_unfenced(run)):
+                inspection.examine(run, breaking)
         try:
             if may_change and UNDELETE_OPTION not in run.local_state and put_back.find_sources(run):
                 self._change_early(put_back.put_data_back, breaking)

@@ -39,18 +39,23 @@ SETTLE_SECONDS = 15.0
 """How long the survey waits for running members to elect a leader: several election timeouts."""
 
 
-def examine(run: Run, breaking: str = "") -> None:
+def examine(run: Run, breaking: str = "", *, may_go_ahead: bool = False) -> None:
     """Survey every host and diagnose the cluster. If the members may be electing a leader, wait for that.
 
     A run that changes hosts also waits for other runs to stop changing them, because its survey would be out of date.
     It does not wait for the run named in `breaking`, whose lock it is about to break.
+
+    With `may_go_ahead`, the hosts that are declared lost may still be being dialled afterwards. See `_can_go_ahead`.
     """
     began, procedures = time.monotonic(), Procedures(run).all
     for procedure in procedures:
         procedure.prepare()
     while True:
-        notes = _survey(run)
+        notes = _survey(run, may_go_ahead)
         run.diagnosis = _diagnose(run, procedures)
+        if run.unanswered and not (run.diagnosis.verdict is Verdict.LOST and run.acts):
+            may_go_ahead = False
+            continue
         run.surveyed_at = time.monotonic()
         if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
             break
@@ -84,7 +89,18 @@ def _check_reports(run: Run) -> list[Problem]:
     return [problem for facts in local for problem in check_reports_location(facts, run.folder)]
 
 
-def _survey(run: Run) -> tuple[str, ...]:
+def _can_go_ahead(run: Run) -> bool:
+    """Return whether a recovery from lost quorum may begin while hosts are being dialled.
+
+    It can be rolled back until the forced start, which waits for those dials. That is not certain of site steps or of a
+    resumed recovery.
+    """
+    is_new = not any(facts.marker for facts in run.reached.values())
+    is_reversible = run.mode == "recovery" and is_new and not run.inventory.steps and not is_restoring(run)
+    return is_reversible and all(name in run.survey and run.inventory.host(name).lost for name in run.unanswered)
+
+
+def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     """Survey the hosts, apply the flags that their markers remember, and return notes on those.
 
     Raises ReprovisionedError for a blank host that is not declared lost. Only the other hosts' markers can tell, so
@@ -95,6 +111,8 @@ def _survey(run: Run) -> tuple[str, ...]:
     while True:
         try:
             run.inspect_hosts()
+            if run.unanswered and not (may_go_ahead and _can_go_ahead(run)):
+                run.finish_dials()
             break
         except ReprovisionedError as error:
             if error.host in blank:

@@ -28,6 +28,7 @@ from requorum.remote.channel import (
     execute,
 )
 from requorum.remote.connection import SshConnection, connect
+from requorum.remote.dialler import TIMEOUT_SECONDS, Dialler
 from requorum.remote.endpoint import Host, resolve
 from requorum.remote.errors import ConnectionLostError, DeadlineError, RemoteError, UnreachableError
 from requorum.remote.etcd_login import VARIABLE, EtcdLogin
@@ -82,12 +83,19 @@ class Remote:
     """One host. It is thread-safe and keeps at most one connection, which is opened on first use."""
 
     def __init__(
-        self, host: Host, *, connect_seconds: float = 10, on_command: OnCommand | None = None, owner: str = ""
+        self,
+        host: Host,
+        *,
+        connect_seconds: float = TIMEOUT_SECONDS,
+        on_command: OnCommand | None = None,
+        owner: str = "",
+        dialler: Dialler | None = None,
     ) -> None:
         """Create the client without connecting.
 
         `connect_seconds` limits each stage of connecting. `on_command` is called after every command, from any thread.
         `owner` is this run's token in the host lock: changes are refused while another run has the lock.
+        With a `dialler`, a command does not wait out the timeout of a host that has never responded.
         """
         self.host = host
         self.name = host.name
@@ -96,6 +104,7 @@ class Remote:
         self.etcd_login = EtcdLogin()
         """The credentials for etcd, which scripts get without showing the password."""
         self._connect_seconds = connect_seconds
+        self._dialler = dialler
         self._on_command = on_command
         self._lock = threading.Lock()
         self._sessions = threading.BoundedSemaphore(SESSIONS)
@@ -366,7 +375,7 @@ class Remote:
     def _open(self) -> Connection:
         if self.host.is_local:
             return LocalConnection(self.host)
-        return connect(resolve(self.host), self._connect_seconds)
+        return self._dialler.open() if self._dialler else connect(resolve(self.host), self._connect_seconds)
 
     def _connected(self) -> Connection:
         with self._lock:

@@ -8,9 +8,11 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, as_completed, wait
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
 import paramiko
 
@@ -34,7 +36,13 @@ TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long with
 LOGIN_SECONDS = 60  # a login may wait for a DNS or LDAP server that went down with the cluster
 RESOLVE_SECONDS = 20  # long enough for the resolver to pass over two name servers that are down
 RETRY_DELAY_SECONDS = 1  # before the single retry when a host closes the connection early
+NEXT_ADDRESS_SECONDS = 0.25  # the head start of each of a host's addresses over the next
 
+Failure = TypeVar("Failure", bound=RemoteError)
+Waiting = Callable[[Endpoint], AbstractContextManager[object]]
+"""Encloses each wait for the first response of a host on the route."""
+
+_CONSOLE = "Check on the host's console that it is up and has this address."
 _jump_queues: dict[tuple[str, int], JumpQueue] = {}
 os.register_at_fork(after_in_child=_jump_queues.clear)  # the logins in them do not exist in the child
 
@@ -92,20 +100,49 @@ def _unreachable(endpoint: Endpoint, found: str, advice: str) -> UnreachableErro
     return UnreachableError(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
 
 
-def _open_socket(endpoint: Endpoint, seconds: float) -> socket.socket:
-    """Connect to the first of a host's addresses that responds. Raises OSError."""
-    *others, last = resolve_within(endpoint.address, RESOLVE_SECONDS)
-    for address in others:
-        with suppress(OSError):
-            return socket.create_connection((address, endpoint.port), timeout=seconds)
-    return socket.create_connection((last, endpoint.port), timeout=seconds)
+def no_response(hop: Endpoint, endpoint: Endpoint) -> UnreachableError:
+    """Return the error for a host on the route to `endpoint` that is still being dialled."""
+    error = _unreachable(hop, f"no response from {hop.address} port {hop.port} so far", _CONSOLE)
+    return _at_jump_host(error, hop, endpoint) if hop in endpoint.jumps else error
 
 
-def _dial(endpoint: Endpoint, seconds: float) -> socket.socket:
+def _start_socket(address: str, port: int, seconds: float) -> Future[socket.socket]:
+    attempt: Future[socket.socket] = Future()
+
+    def run() -> None:
+        try:
+            attempt.set_result(socket.create_connection((address, port), timeout=seconds))
+        except Exception as error:  # noqa: BLE001 - `result` raises it
+            attempt.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return attempt
+
+
+def _discard_socket(attempt: Future[socket.socket]) -> None:
+    if attempt.exception() is None:
+        attempt.result().close()
+
+
+def _open_socket(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket.socket:
+    """Connect to the first of a host's addresses that responds. Their timeouts overlap. Raises OSError."""
+    attempts: list[Future[socket.socket]] = []
+    for address in resolve_within(endpoint.address, RESOLVE_SECONDS):
+        wait(attempts[-1:], NEXT_ADDRESS_SECONDS)
+        if any(one.done() and one.exception() is None for one in attempts):
+            break
+        attempts.append(_start_socket(address, endpoint.port, seconds))
+    with waiting(endpoint):
+        chosen = next((one for one in as_completed(attempts) if one.exception() is None), attempts[-1])
+        for other in set(attempts) - {chosen}:
+            other.add_done_callback(_discard_socket)
+        return chosen.result()
+
+
+def _dial(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket.socket:
     where = f"{endpoint.address} port {endpoint.port}"
-    console = "Check on the host's console that it is up and has this address."
     try:
-        sock = _open_socket(endpoint, seconds)
+        sock = _open_socket(endpoint, seconds, waiting)
     except socket.gaierror as error:
         found = f"the name {endpoint.address!r} does not resolve ({error.strerror})"
         advice = "If the host still exists, correct its name or give it an `address:` in the inventory."
@@ -118,9 +155,9 @@ def _dial(endpoint: Endpoint, seconds: float) -> socket.socket:
         )
         raise _unreachable(endpoint, found, advice) from None
     except TimeoutError:
-        raise _unreachable(endpoint, f"no response from {where} in {seconds:g} s", console) from None
+        raise _unreachable(endpoint, f"no response from {where} in {seconds:g} s", _CONSOLE) from None
     except OSError as error:
-        raise _unreachable(endpoint, f"{where}: {error.strerror or error}", console) from None
+        raise _unreachable(endpoint, f"{where}: {error.strerror or error}", _CONSOLE) from None
     _tune(sock)
     return sock
 
@@ -185,28 +222,32 @@ def _closed_early(endpoint: Endpoint, reason: str) -> LoginRefusedError:
     )
 
 
-def _reach(endpoint: Endpoint, through: SshConnection | None, seconds: float) -> SshConnection:
+def _reach(
+    endpoint: Endpoint, through: SshConnection | None, seconds: float, waiting: Waiting = nullcontext
+) -> SshConnection:
     """Connect to a host and verify its key. Raises LoginRefusedError if the host closes the connection early."""
     began = time.monotonic()
     proxy: subprocess.Popen[bytes] | None = None
     sock: socket.socket | paramiko.Channel
     if through is not None:
         try:
-            sock = through.transport.open_channel(
-                "direct-tcpip", (endpoint.address, endpoint.port), ("127.0.0.1", 0), timeout=seconds
-            )
+            with waiting(endpoint):
+                sock = through.transport.open_channel(
+                    "direct-tcpip", (endpoint.address, endpoint.port), ("127.0.0.1", 0), timeout=seconds
+                )
         except (paramiko.SSHException, EOFError, OSError) as error:
             found = f"the jump host cannot reach {endpoint.address} port {endpoint.port}: {error}"
             raise _unreachable(endpoint, found, "Check from the jump host whether the host is up.") from None
     elif endpoint.proxy_command:
         sock, proxy = _run_proxy(endpoint, endpoint.proxy_command)
     else:
-        sock = _dial(endpoint, seconds)
+        sock = _dial(endpoint, seconds, waiting)
     transport = paramiko.Transport(sock)
     transport.daemon = True
     connection = SshConnection(transport, through, proxy)
     try:
-        _handshake(endpoint, transport, max(1.0, seconds - (time.monotonic() - began)), by_proxy=proxy is not None)
+        with waiting(endpoint) if proxy else nullcontext():
+            _handshake(endpoint, transport, max(1.0, seconds - (time.monotonic() - began)), by_proxy=proxy is not None)
     except BaseException:
         connection.close_last_hop()
         raise
@@ -214,10 +255,15 @@ def _reach(endpoint: Endpoint, through: SshConnection | None, seconds: float) ->
 
 
 def _open_one(
-    endpoint: Endpoint, through: SshConnection | None, seconds: float, login_seconds: float, on_locked: OnLocked | None
+    endpoint: Endpoint,
+    through: SshConnection | None,
+    seconds: float,
+    login_seconds: float,
+    on_locked: OnLocked | None,
+    waiting: Waiting = nullcontext,
 ) -> SshConnection:
     try:
-        connection = _reach(endpoint, through, seconds)
+        connection = _reach(endpoint, through, seconds, waiting)
     except LoginRefusedError as first_error:
         # An sshd with many concurrent logins drops some of them at random.
         time.sleep(RETRY_DELAY_SECONDS)
@@ -245,25 +291,28 @@ def _open_one(
     return connection
 
 
+def _at_jump_host(error: Failure, jump: Endpoint, endpoint: Endpoint) -> Failure:
+    separator = ", presents" if isinstance(error, (UnknownHostKeyError, ChangedHostKeyError)) else ":"
+    route = f"the jump host {jump.host} ({jump.address} port {jump.port}), on the route to {endpoint.host}"
+    found = f"{route}{separator} {error.found}"
+    return type(error)(endpoint.host, expected=error.expected, found=found, advice=error.advice, jump=True)
+
+
 @contextmanager
 def _blaming_jump_host(jump: Endpoint, endpoint: Endpoint) -> Iterator[None]:
     """Attribute an error to the jump host at which it occurred, not to the host behind it."""
     try:
         yield
     except RemoteError as error:
-        separator = ", presents" if isinstance(error, (UnknownHostKeyError, ChangedHostKeyError)) else ":"
-        route = f"the jump host {jump.host} ({jump.address} port {jump.port}), on the route to {endpoint.host}"
-        raise type(error)(
-            endpoint.host,
-            expected=error.expected,
-            found=f"{route}{separator} {error.found}",
-            advice=error.advice,
-            jump=True,
-        ) from None
+        raise _at_jump_host(error, jump, endpoint) from None
 
 
 def connect(
-    endpoint: Endpoint, seconds: float, login_seconds: float = LOGIN_SECONDS, on_locked: OnLocked | None = None
+    endpoint: Endpoint,
+    seconds: float,
+    login_seconds: float = LOGIN_SECONDS,
+    on_locked: OnLocked | None = None,
+    waiting: Waiting = nullcontext,
 ) -> SshConnection:
     """Return an authenticated connection to the endpoint, through its jump hosts.
 
@@ -279,10 +328,10 @@ def connect(
             queue = _jump_queues.setdefault((jump.address, jump.port), JumpQueue())
             slot = shared_slot(f"{jump.address} {jump.port}", seconds)
             with _blaming_jump_host(jump, endpoint), queue.turn(seconds), slot:
-                through = _open_one(jump, through, seconds, LOGIN_SECONDS, on_locked)
+                through = _open_one(jump, through, seconds, LOGIN_SECONDS, on_locked, waiting)
         # Which gateway a ProxyCommand uses is unknown, so all count as one.
         with shared_slot("ProxyCommand", seconds) if endpoint.proxy_command else nullcontext():
-            return _open_one(endpoint, through, seconds, login_seconds, on_locked)
+            return _open_one(endpoint, through, seconds, login_seconds, on_locked, waiting)
     except BaseException:
         if through is not None:
             through.close()

@@ -12,9 +12,9 @@ from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
 from requorum.facts.machine.service import FORCE_ENVIRONMENT
-from tests.rehearsal.hazards import assert_never_forced, force_without_election, refused, wait_state
+from tests.rehearsal.hazards import assert_never_forced, firewall, force_without_election, refused, wait_state
 from tests.rehearsal.killed_runs import changes
-from tests.rehearsal.meetings import run_with_pause
+from tests.rehearsal.meetings import pause_at, remove_firewall, run_with_pause
 from tests.rehearsal.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -165,6 +165,24 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     assert_outcome(again, exit=0, outcome="recovered", verdict="restartable")
     assert not [c for c in changes(again) if c.step.startswith("test_force_new_cluster")]
     assert writer.missing(writes, writer.read_all(lab3, back)) == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_a_host_that_dropped_packets_responds_right_before_the_force(lab3: Lab, tmp_path: Path, workers: str) -> None:
+    """The steps have begun while it was being dialled. Only SSH shows that it is back, and they can be undone."""
+    writes = broken(lab3, LOST, "stopped")
+    inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
+    for host in LOST:
+        firewall(lab3, host, port=22)
+    with pause_at(f"{FORCE} read 1", lambda: remove_firewall(lab3, LOST[0]), tmp_path / "meet") as beside:
+        done = run(lab3, "-p", "saboteur", "-n", workers, inventory=inventory, beside=beside)
+    remove_firewall(lab3, LOST[1])
+    assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reachable over SSH")
+    assert RESTORED in run(lab3, "--abort").flat
+    in_parallel(lambda host: lab3.run(host, "systemctl start etcd"), LOST)
+    lab3.wait_healthy()
+    assert_not_forced(lab3, writes)
 
 
 @pytest.mark.full

@@ -8,8 +8,8 @@ from __future__ import annotations
 import shlex
 import socket
 from collections import Counter
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
@@ -42,6 +42,7 @@ from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.connection import connect
 from requorum.remote.control_lock import LockedError
+from requorum.remote.dialler import BRIEF_SECONDS, Dialler
 from requorum.remote.endpoint import resolve
 
 Seen = TypeVar("Seen")
@@ -84,17 +85,15 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
 
     SSH is tried from the control node, and etcd's ports from the control node and every reachable host, all concurrently.
     A refused connection is not a sign of life: a host that was declared lost may well be running without etcd.
+
+    A recovery goes on only after a full timeout without a response, counted from the survey's first dial.
     """
     run, reached = cluster.run, cluster.reached
     run.defer_if_assumed()
     unreachable = _unreachable_hosts(run)
     if not unreachable and set(run.inventory.decisions.lost) <= set(run.survey):
         return []
-    probes: list[Callable[[], Sequence[object]]] = [
-        *(partial(_probe_ssh, host, run.surveyor) for host in unreachable),
-        *_port_probes(foreign_urls(reached), reached, run),
-    ]
-    signs = [str(sign) for sign in _run_concurrently(probes)]
+    signs = _find_signs_of_life(run, unreachable, reached)
     if not signs:
         return []
     lines = ["A host that was unreachable in the survey is back.", *signs]
@@ -103,6 +102,39 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
         return [_verdict_changed(diagnosis, lines)]
     remedy = f"Rerun. Requorum fences the hosts that are back, and then continues.\n{do_not_force_advice()}"
     return [Problem("host-returned", "", "\n".join([*lines, "Quorum is still lost."]), remedy)]
+
+
+def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequence[HostFacts]) -> list[str]:
+    """Probe so that the probes end together with the timeout.
+
+    A long probe finds a host on a slow link. A brief one at its end finds a host that has only just come back.
+    """
+    diallers = {host.name: one for host in unreachable if (one := run.diallers.get(host.name))}
+
+    def probe(seconds: float, through: Mapping[str, Dialler]) -> list[str]:
+        probes: list[Callable[[], Sequence[object]]] = [
+            *(partial(_probe_ssh, host, run.surveyor, through.get(host.name)) for host in unreachable),
+            *_port_probes(foreign_urls(reached), reached, run, seconds),
+        ]
+        return [str(sign) for sign in _run_concurrently(probes)]
+
+    def wait_out(leaving: float) -> None:
+        for dialler in diallers.values():
+            dialler.wait_out(leaving=leaving)
+
+    if not run.changes:
+        return probe(BRIEF_SECONDS, diallers)
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        wait_out(PROBE_SECONDS)
+        long = pool.submit(probe, PROBE_SECONDS, {})
+        if wait([long], PROBE_SECONDS - BRIEF_SECONDS).done and long.result():
+            return long.result()
+        wait_out(BRIEF_SECONDS)
+        brief = probe(BRIEF_SECONDS, diallers)
+        wait_out(0)
+        signs = list(dict.fromkeys((*long.result(), *brief)))
+    returned = (name for name, dialler in diallers.items() if dialler.has_returned)
+    return signs or [f"{name} has responded to SSH." for name in returned if not _is_reprovisioned(name, run.surveyor)]
 
 
 def check_quorum_still_lost(cluster: Cluster) -> list[Problem]:
@@ -186,7 +218,8 @@ def returned_stale_members(cluster: Cluster) -> list[EtcdMember]:
     run = cluster.run
     if not run.changes:
         return []
-    if not _run_concurrently([partial(_probe_ssh, host, run.surveyor) for host in _unreachable_hosts(run)]):
+    probes = [partial(_probe_ssh, host, run.surveyor, run.diallers.get(host.name)) for host in _unreachable_hosts(run)]
+    if not _run_concurrently(probes):
         return []
     survey = _survey_again(run)
     diagnosis = diagnose(run.inventory, survey)
@@ -232,13 +265,16 @@ def _run_concurrently(probes: Sequence[Callable[[], Sequence[Seen]]]) -> list[Se
         return [seen for results in pool.map(lambda probe: probe(), probes) for seen in results]
 
 
-def _probe_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:
+def _probe_ssh(host: EtcdHost, surveyor: Surveyor, dialler: Dialler | None) -> list[str]:
     """Describe the host's response to SSH; nothing if it shows no sign of life."""
     try:
         if host.is_local:
             sign = f"{host.name} is the machine that Requorum runs on."
         else:
-            connect(resolve(host), PROBE_SECONDS, login_seconds=PROBE_SECONDS).close()
+            if dialler and dialler.silence:
+                dialler.open().close()
+            else:
+                connect(resolve(host), PROBE_SECONDS, login_seconds=PROBE_SECONDS).close()
             sign = f"{host.name} is reachable over SSH."
     except RemoteError as error:
         failure = as_unreachable(host.name, error)
@@ -257,25 +293,27 @@ def _is_reprovisioned(name: str, surveyor: Surveyor) -> bool:
     return False
 
 
-def _port_probes(urls: list[str], hosts: Sequence[HostFacts], run: Run) -> list[Callable[[], list[_OpenPort]]]:
+def _port_probes(
+    urls: list[str], hosts: Sequence[HostFacts], run: Run, seconds: float = PROBE_SECONDS
+) -> list[Callable[[], list[_OpenPort]]]:
     targets = sorted({(url, facts.conf.resolve_url(url)) for url in urls for facts in hosts})
     return [
-        *(partial(_probe_from_control_node, url, resolved) for url, resolved in targets),
-        *(partial(_probe_from_host, run.remotes[facts.name], urls) for facts in hosts),
+        *(partial(_probe_from_control_node, url, resolved, seconds) for url, resolved in targets),
+        *(partial(_probe_from_host, run.remotes[facts.name], urls, seconds) for facts in hosts),
     ]
 
 
-def _probe_from_control_node(url: str, resolved: str) -> list[_OpenPort]:
+def _probe_from_control_node(url: str, resolved: str, seconds: float) -> list[_OpenPort]:
     parts = urlsplit(resolved)
     try:
-        socket.create_connection((parts.hostname or "", parts.port or 0), timeout=PROBE_SECONDS).close()
+        socket.create_connection((parts.hostname or "", parts.port or 0), timeout=seconds).close()
     except OSError:
         return []
     return [_OpenPort(url, "the control node")]
 
 
-def _probe_from_host(remote: Remote, urls: list[str]) -> list[_OpenPort]:
-    result = remote.run(harmless(ports.command(urls)), seconds=30)
+def _probe_from_host(remote: Remote, urls: list[str], seconds: float) -> list[_OpenPort]:
+    result = remote.run(harmless(ports.command(urls, seconds)), seconds=30)
     return [_OpenPort(url, remote.name) for url in ports.parse(result.stdout)]
 
 

@@ -61,6 +61,7 @@ from requorum.remote import (
     harmless,
 )
 from requorum.remote import lock as hostlock
+from requorum.remote.dialler import BRIEF_SECONDS
 from requorum.runtimes.registry import parse_unit
 
 Found = TypeVar("Found")
@@ -184,7 +185,7 @@ class Surveyor:
             reached |= each(others, "facts", lambda name: self._with_fresh_status(reached[name]))
         reached |= self._with_histories(reached)
         if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
-            reached |= self._with_listening_peers(reached)
+            reached |= self._with_listening_peers(reached, _seconds_to_probe(reached, before))
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
 
     def _each_host(self, read: Callable[[str], HostFacts | UnreachableHost]) -> dict[str, HostFacts | UnreachableHost]:
@@ -241,12 +242,17 @@ class Surveyor:
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return read_histories(self.remotes, reached, self.data)
 
-    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+    def probe_ports_again(self, survey: Mapping[str, HostFacts | UnreachableHost]) -> dict[str, HostFacts]:
+        """Return the facts of the reached hosts, with the URLs of other members that accept connections now."""
+        reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
+        return self._with_listening_peers(reached, _seconds_to_probe(reached, survey))
+
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts], seconds: float) -> dict[str, HostFacts]:
         """Probe the other members' URLs from each reached host: on an unreachable host, only SSH may be broken."""
         urls = foreign_urls(list(reached.values()))
 
         def probe(name: str) -> HostFacts:
-            result = self.remotes[name].run(harmless(ports.command(urls)), seconds=30)
+            result = self.remotes[name].run(harmless(ports.command(urls, seconds)), seconds=30)
             return replace(reached[name], listening_peer_urls=ports.parse(result.stdout))
 
         return self._readers.each(reached, "ports", probe)
@@ -482,6 +488,13 @@ class ClientHostSurveyor:
             return facts
         outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
         return replace(facts, clients=_parse_clients(facts.name, outputs, self.platforms, facts.clients))
+
+
+def _seconds_to_probe(reached: Collection[str], before: Mapping[str, HostFacts | UnreachableHost]) -> float:
+    """Return the timeout for etcd's ports. It is brief if the same hosts have already waited for them in vain."""
+    probed = {name for name, facts in before.items() if isinstance(facts, HostFacts) and not facts.listening_peer_urls}
+    was_probed = any(isinstance(facts, UnreachableHost) for facts in before.values())
+    return BRIEF_SECONDS if was_probed and probed == set(reached) else ports.SECONDS
 
 
 def _is_unhealthy_member(facts: HostFacts) -> bool:

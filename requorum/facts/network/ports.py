@@ -12,7 +12,7 @@ SECONDS = 2
 """The connection timeout. The hosts of a cluster are close to each other."""
 
 
-def command(urls: Iterable[str]) -> str:
+def command(urls: Iterable[str], seconds: float = SECONDS) -> str:
     """Return the command that connects to all URLs in parallel and sends no data. `parse` reads its output."""
     lines = [NAMES]
     for url in urls:
@@ -20,7 +20,7 @@ def command(urls: Iterable[str]) -> str:
         if not parts.scheme.startswith("http"):  # a Unix socket cannot be reached from another host
             continue
         at = shlex.join((str(parts.hostname), str(parts.port)))
-        lines.append(f"{{ dial {SECONDS} {at} 2>/dev/null && echo {shlex.quote(url)}; }} &")
+        lines.append(f"{{ dial {seconds:g} {at} 2>/dev/null && echo {shlex.quote(url)}; }} &")
     return "\n".join([*lines, "wait"])
 
 

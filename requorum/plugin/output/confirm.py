@@ -159,7 +159,7 @@ def resurvey_if_stale(run: Run, breaking: str) -> None:
     if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
         return
     confirmed, recovery = _binding_consequences(run), run.recovery
-    inspection.examine(run, breaking)
+    inspection.examine(run, breaking, may_go_ahead=True)
     inspection.record_verdict(run)
     current = _binding_consequences(run)
     if current == confirmed and run.acts and run.recovery == recovery:

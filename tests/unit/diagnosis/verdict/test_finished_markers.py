@@ -46,7 +46,7 @@ BACK = stopped(2, fenced=True, marker=marker_for(leaderless(2), R1))
 class OfflineSurveyor(Scripted):
     """A surveyor that probes no unreachable host and reads no disk."""
 
-    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts], seconds: float) -> dict[str, HostFacts]:
         return {}
 
     def _with_data(self, facts: HostFacts) -> HostFacts:

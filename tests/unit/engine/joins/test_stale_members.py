@@ -24,6 +24,7 @@ from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, foreig
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.remote import ConnectionLostError, Remote, RemoteError, UnreachableError
+from requorum.remote.dialler import Dialler
 from tests.hanging_up import hanging_up
 from tests.unit import builders
 from tests.unit.builders import (
@@ -82,7 +83,13 @@ def cluster(
     surveyor = Surveyor({name(1): cast("Remote", SimpleNamespace(batch=batch))}, "/backup", lost=frozenset({name(1)}))
     remotes = {name(0): Shell(), name(1): Shell()}
     run = SimpleNamespace(
-        survey=survey, inventory=listed, remotes=remotes, surveyor=surveyor, defer_if_assumed=lambda: None
+        survey=survey,
+        inventory=listed,
+        remotes=remotes,
+        surveyor=surveyor,
+        diallers={},
+        changes=True,
+        defer_if_assumed=lambda: None,
     )
     return cast("Cluster", SimpleNamespace(run=run, reached=reached, diagnose_again=lambda: now))
 
@@ -104,6 +111,14 @@ def test_the_verdict_is_checked_again_only_if_a_host_was_unreachable() -> None:
 
 def test_a_refused_connection_is_not_a_sign_of_life() -> None:
     assert check_none_returned(cluster(closed())) == []
+
+
+def test_a_host_that_responds_at_the_very_end_of_the_timeout_is_back() -> None:
+    found, fake = cluster(closed()), SimpleNamespace(silence=None, has_returned=False)
+    fake.wait_out = lambda leaving: setattr(fake, "has_returned", leaving == 0)
+    found.run.diallers[name(1)] = cast("Dialler", fake)
+    [problem] = check_none_returned(found)
+    assert f"{name(1)} has responded to SSH." in problem.summary
 
 
 def test_a_host_that_closes_the_ssh_connection_is_back() -> None:

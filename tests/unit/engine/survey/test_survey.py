@@ -76,7 +76,7 @@ class Scripted(Surveyor):
     def leader_lost(self, facts: HostFacts) -> float | None:
         return self.logged
 
-    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts], seconds: float) -> dict[str, HostFacts]:
         foreign_urls(list(reached.values()))
         return {}
 

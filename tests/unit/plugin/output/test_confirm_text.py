@@ -110,7 +110,7 @@ class FakeRun(Run):
 
 @pytest.fixture(autouse=True)
 def _fake_surveys(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inspection, "examine", FakeRun.examine)
+    monkeypatch.setattr(inspection, "examine", lambda run, breaking, may_go_ahead: FakeRun.examine(run, breaking))
 
 
 def confirmed_run(

@@ -101,7 +101,7 @@ def test_only_another_snapshot_voids_the_confirmation(
     later = replace(SNAPSHOT, taken_at=time.time() - 600, sha256=SNAPSHOT.sha256 if is_same else "cd" * 32)
     monkeypatch.setattr(confirm, "FRESH_SECONDS", -1.0)
     found = replace(run.current_diagnosis, snapshot=later)
-    monkeypatch.setattr(inspection, "examine", lambda *_: setattr(run, "diagnosis", found))
+    monkeypatch.setattr(inspection, "examine", lambda *_, **__: setattr(run, "diagnosis", found))
     if is_same:
         resurvey_if_stale(run, "")
         assert run.current_diagnosis.snapshot is later
