@@ -58,6 +58,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     If any member is older than etcd 3.4.14, a learner would break a later forced start. The host is then added as a
     voter, once everything else is ready for its start.
 
+    A learner that has received a Raft snapshot may be restarted once, so that it does not wait for etcd's publish timeout.
     If the database is large, the survivor saves the snapshot of step 63 during the last join.
     """
     survivor, join = cluster.survivor, Join(host.etcd, cluster, authority)
@@ -151,8 +152,11 @@ class Join:
         executor.apply(operations.membership.add_voter(self.survivor, self.joiner, self.members))
         # The host's old data is out of use now, so no abort needs the record that it was once forced.
         executor.apply(operations.marker.remove_force_marker(self.joiner, self.listed))
+        is_learner = any(
+            one.is_learner and set(one.peer_urls) == set(self.joiner.conf.peer_urls) for one in self.listed.members
+        )
         with showing_catch_up(self.cluster, self.etcd):
-            executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor))
+            executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor, is_learner=is_learner))
             self.wait_until_ready()
         if self.cluster.run.auth_enabled and (
             restart := operations.etcd.load_received_auth(self.etcd.read_facts("unit", "process"), self.survivor)

@@ -105,6 +105,11 @@ class Change(ABC):
         return 30
 
     @property
+    def script_seconds(self) -> float:
+        """The deadline of the whole script, which leaves it time to report a timeout itself."""
+        return self.seconds + 30
+
+    @property
     def longest_seconds(self) -> float:
         """The limit to show to the operator; 0 for a change that may run for as long as it makes progress."""
         with suppress(NotImplementedError):  # a change with its own `do` needs no script
@@ -156,7 +161,7 @@ echo {quote(_DONE)}
         return self._run_script(shell, is_exclusive=True)
 
     def _run_script(self, shell: Shell, *, is_exclusive: bool) -> bool:
-        result = shell.run(filtered(self.script(), recorded_errors), seconds=self.seconds + 30, change=is_exclusive)
+        result = shell.run(filtered(self.script(), recorded_errors), seconds=self.script_seconds, change=is_exclusive)
         last = result.stdout.strip().rpartition("\n")[2]
         if result.exit != 0 or last not in (_ALREADY_APPLIED, _DONE):
             output = readable_log(recorded_errors(result.stderr or result.stdout))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
+from typing import ClassVar
 
 from requorum.changes.base import Change, quote
 from requorum.changes.config import force_only_once
@@ -22,6 +23,10 @@ _SYSTEMD_SECONDS = 90
 _JOB_SECONDS = 10
 """How long to wait on the start job before polling the unit: enough for two elections."""
 _RECEIVING_PERIODS = 10
+_SNAPSHOT_SECONDS = 6
+"""How long a learner is watched for a Raft snapshot. After that, a restart would save little of etcd's timeout."""
+_STALLED = 75
+"""The exit code of a start that has found the learner stalled."""
 DROP_INS = "/run/systemd/system"
 """The directory for drop-ins that a reboot removes."""
 
@@ -45,7 +50,9 @@ close_stalled() {  # closes each etcd connection with a retransmission that is s
 SERVES = """
 serves() {  # succeeds if this host's member responds and knows a leader
   # A learner refuses the login that the newest releases need for the status. It does so only once it has joined.
-  case $(PATIENCE=3s ctl endpoint status -w json 2>&1) in *'"leader":'[1-9]* | *'not supported for learner'*) return 0;; esac
+  case $(PATIENCE=${serves_in:-3s} ctl endpoint status -w json ${serves_in:+--dial-timeout=$serves_in} 2>&1) in
+    *'"leader":'[1-9]* | *'not supported for learner'*) return 0;;
+  esac
   return 1
 }
 """
@@ -78,11 +85,67 @@ fi
 
 
 @dataclass(frozen=True)
+class StallRestart:
+    """How to restart a new learner that has stored a Raft snapshot and does not serve.
+
+    etcd serves once it has applied its own request to publish its client URLs. If the leader applies that request before
+    it sends the snapshot, the learner never sees it, and repeats it only after 5 s plus two election timeouts. A new
+    process repeats it at once. A learner has no vote, so its restart cannot affect the quorum.
+    """
+
+    snap_dir: str
+    stop: tuple[Change, ...]
+
+
+@dataclass(frozen=True)
 class Start(Change):
     """A change that starts etcd and waits for it. The wait goes on while a joiner is receiving the database."""
 
     receives_in: str = field(default="", kw_only=True, compare=False, repr=False)
     """The directory in which a large database will arrive; empty if none will."""
+    if_stalled: StallRestart | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """Set only for a learner."""
+    restarts_quickly: ClassVar[bool] = True
+    """A restart takes less time than etcd's publish timeout."""
+
+    def script(self) -> str:
+        """Return the script. It includes any restart, so that a killed run does not leave the learner stopped."""
+        if self.if_stalled is None:
+            return super().script()
+        title, _, first = super().script().partition("\n")
+        restart = " && ".join(f"(\n{change.script()})" for change in self._restart)
+        return f"{title}\n(\n{first})\ncode=$?\n[ $code = {_STALLED} ] || exit $code\n{restart}\n"
+
+    @property
+    def script_seconds(self) -> float:
+        return super().script_seconds + sum(change.seconds for change in self._restart)
+
+    @property
+    def _restart(self) -> tuple[Change, ...]:
+        return (*self.if_stalled.stop, replace(self, if_stalled=None)) if self.if_stalled else ()
+
+    def exit_if_stalled(self, has_failed: str = "false") -> str:
+        """Return the shell code that follows etcd's launch. It leaves any other outcome to the start's own wait.
+
+        etcd stores the received database as `*.snap.db`, writes `*.snap`, syncs its WAL, and only then renames the database.
+        """
+        if self.if_stalled is None:
+            return ""
+        snap_dir = quote(self.if_stalled.snap_dir)
+        return f"""{SERVES}exists() {{ [ -e "$1" ]; }}
+is_stalled() {{
+  local serves_in=0.5s end=$((SECONDS + {_SNAPSHOT_SECONDS}))
+  until exists {snap_dir}/*.snap && ! exists {snap_dir}/*.snap.db; do
+    if holds || {has_failed} || [ $SECONDS -ge $end ]; then return 1; fi
+    sleep 0.05
+  done
+  etcd_lives && ! serves
+}}
+if is_stalled; then
+  echo "The learner has stored a Raft snapshot but does not serve. Restarting it to skip etcd's publish timeout."
+  exit {_STALLED}
+fi
+"""
 
     @property
     def periods(self) -> int:
@@ -224,11 +287,12 @@ class StartEtcd(Start):
         seconds = int(self.patience)
         adjust = _adjust_start(self.unit, int(self.seconds), keeps_image=self.keeps_image)
         runtime = RuntimeFacts(unit=self.unit)
+        exit_if_stalled = self.exit_if_stalled(has_failed='[ "$state" = ActiveState=failed ]')
         return f"""{self.define_is_receiving()}{adjust}{WATCH_LOG}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
 is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
-# Join the start job, so that systemd reports its end without polling. The result is checked below.
+{exit_if_stalled}# Join the start job, so that systemd reports its end without polling. The result is checked below.
 timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do
   if [ "$state" = ActiveState=failed ] || keeps_failing || is_late; then

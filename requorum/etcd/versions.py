@@ -59,6 +59,8 @@ class Capabilities:
     """A password decides who the user is, even if a client certificate has a common name."""
     loads_received_auth: bool
     """Tokens and permissions work without a restart on a new member that has received a snapshot (etcd PRs 13172, 14574)."""
+    restarts_on_received_snapshot: bool
+    """A new member is known to start again from a Raft snapshot that it has only just stored."""
     checks_lease_keys: bool
     """Using or revoking a lease needs the permission to write all of its keys."""
     checks_nested_txn: bool
@@ -103,6 +105,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "bumps_in_database": (_Range((3, 2), (3, 8)),),
     "prefers_password": (_Range((3, 3)),),
     "loads_received_auth": (_Range((3, 4, 22), (3, 5)), _Range((3, 5, 6))),
+    "restarts_on_received_snapshot": (_Range((3, 4, 22), (3, 5)), _Range((3, 5, 6))),
     "checks_lease_keys": (_Range((3, 3)),),
     "checks_nested_txn": (_Range((3, 4, 42), (3, 5)), _Range((3, 5, 28), (3, 6)), _Range((3, 6, 9))),
     "checks_txn_put_options": (_Range((3, 4, 44), (3, 5)), _Range((3, 5, 30), (3, 6)), _Range((3, 6, 11))),

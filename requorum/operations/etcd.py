@@ -9,7 +9,7 @@ from requorum.changes import Change
 from requorum.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
 from requorum.changes.membership import DisarmNoSpace
 from requorum.changes.rollback import RestoreWal
-from requorum.changes.service import DisableEtcd, Start
+from requorum.changes.service import DisableEtcd, StallRestart, Start
 from requorum.changes.settings import EditSettings, ReloadSettings
 from requorum.changes.wal import Append, CommitWal, VerifyOnCopy
 from requorum.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
@@ -19,7 +19,7 @@ from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.replayed import ExpectedState
 from requorum.etcd.storage.wal.segment import state_record
-from requorum.etcd.versions import capabilities
+from requorum.etcd.versions import Capabilities, capabilities
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.machine.system import ASIDE_PREFIX
 from requorum.facts.state.api import Member
@@ -225,13 +225,26 @@ def change_settings(facts: HostFacts, values: Mapping[str, str]) -> list[Change]
     return changes
 
 
-def start_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
-    """Enable and start etcd. It is not ready until it has received the database of `through`, so the timeout allows for that."""
+def start_joiner(facts: HostFacts, through: HostFacts, *, is_learner: bool = False) -> list[Change]:
+    """Enable and start etcd. It is not ready until it has received the database of `through`, so the timeout allows for that.
+
+    A learner is restarted if it stalls (see `StallRestart`), unless it would have to load a large database again.
+    """
     runtime = runtime_of(facts)
     starts = runtime.start(facts, seconds_to_load(through))
     if has_large_database(through):
         starts = [replace(one, receives_in=facts.conf.snap_dir) if isinstance(one, Start) else one for one in starts]
+    elif is_learner and _joiner_capabilities(facts, through).restarts_on_received_snapshot:
+        if_stalled = StallRestart(facts.conf.snap_dir, tuple(runtime.stop(replace(facts, activity=None))))
+        starts = [
+            replace(one, if_stalled=if_stalled) if isinstance(one, Start) and one.restarts_quickly else one
+            for one in starts
+        ]
     return [*runtime.start_at_boot(facts), *starts]
+
+
+def _joiner_capabilities(facts: HostFacts, through: HostFacts) -> Capabilities:
+    return capabilities(facts.machine.etcd_version or through.machine.etcd_version)
 
 
 def restart(facts: HostFacts, loading: int = 0) -> list[Change]:
@@ -244,8 +257,7 @@ def load_received_auth(facts: HostFacts, through: HostFacts) -> list[Change]:
 
     Such a member otherwise rejects every token that it issues. As the leader, it would not expire any lease.
     """
-    version = facts.machine.etcd_version or through.machine.etcd_version
-    return [] if capabilities(version).loads_received_auth else restart(facts, seconds_to_load(through))
+    return [] if _joiner_capabilities(facts, through).loads_received_auth else restart(facts, seconds_to_load(through))
 
 
 def enable_at_boot(facts: HostFacts) -> list[Change]:

@@ -206,7 +206,7 @@ has_ended() {{  # A joiner may exit until every peer knows of it, so one without
   ! etcd_lives && has_no_container {_RUNNING} || return 1
   [ -e {FORCE} ] || [ $((++starts)) -gt {FAILURES} ] || ! ask_docker start $(service_ids)
 }}
-until holds; do
+{self.exit_if_stalled(has_failed="! etcd_lives")}until holds; do
   if has_ended || keeps_failing || is_late; then show_failure; return 1; fi
   sleep 0.1
 done

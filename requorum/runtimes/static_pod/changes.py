@@ -120,6 +120,7 @@ class StartPod(Start):
     serves: bool = True
     """If false, wait only until the process runs."""
     patience: float = 120
+    restarts_quickly: ClassVar[bool] = False
 
     def describe(self) -> str:
         return f"mv {PARKED} {MANIFEST}"

@@ -183,6 +183,7 @@ trap 'give_up "The start was interrupted."; exit 1' INT TERM
 move_manifest {_HOME} || return 1
 kubelet start || {{ give_up "{self.node} does not start. Run: journalctl -u {self.node}"; return 1; }}
 begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS} held=
+{self.exit_if_stalled()}\
 until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && await_port && serves" if self.serves else ""}; do
   if [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; then
     give_up "etcd is not serving after {int(self.patience)} s. If it has no log, run: journalctl -u {self.node}"

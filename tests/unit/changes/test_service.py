@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import Change, ChangeFailedError, service
-from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
+from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
 from requorum.facts.machine.service import FENCE, FORCE
 from tests.unit.builders import (  # fmt: skip
     CRASHED,
@@ -175,6 +175,50 @@ esac"""
     else:
         with pytest.raises(ChangeFailedError, match="the log says why"):
             start.do(shell)
+
+
+STALLS = """case $1 in
+  show) echo "ActiveState=$(cat state)";;
+  stop) [ ! -e cannot-stop ] && touch stopped && echo inactive > state;;
+  start) if [ -e stopped ]; then cp restarted state
+    elif [ $2 = --no-block ]; then echo activating > state
+    else echo active > state; fi;;
+esac"""
+"""A fake learner that becomes ready if its start job is waited for. After a restart, its state is that in `restarted`."""
+
+
+@pytest.fixture
+def learner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> StartEtcd:
+    """Return the start of a fake learner, which serves clients only if the file `serves` exists."""
+    monkeypatch.setattr(service, "IS_RUNNING", f"etcd_lives() {{ grep -q ^activ {tmp_path}/state; }}\n")
+    monkeypatch.setattr(service, "WATCH_LOG", service.WATCH_LOG + service.IS_RUNNING)
+    monkeypatch.setattr(service, "SERVES", f"serves() {{ [ -e {tmp_path}/serves ]; }}\n")
+    monkeypatch.setattr(service, "_SNAPSHOT_SECONDS", 0)
+    (tmp_path / "state").write_text("inactive")
+    (tmp_path / "restarted").write_text("active")
+    return StartEtcd(HOST, if_stalled=StallRestart(str(tmp_path), (StopEtcd(HOST),)))
+
+
+@pytest.mark.parametrize(
+    ("files", "stops"),
+    [(["1.snap"], 1), (["1.snap", "serves"], 0), (["1.snap", "1.snap.db"], 0), ([], 0)],
+    ids=["stalled", "serving", "snapshot half stored", "no snapshot"],
+)
+def test_only_a_stalled_learner_is_restarted(learner: StartEtcd, tmp_path: Path, files: list[str], stops: int) -> None:
+    for file in files:
+        (tmp_path / file).touch()
+    assert learner.do(systemctl(tmp_path, STALLS))
+    assert asked(tmp_path).count("stop --no-block etcd.service") == stops
+    assert not learner.do(systemctl(tmp_path, STALLS))
+
+
+@pytest.mark.parametrize(("file", "error"), [("restarted", "the log says why"), ("cannot-stop", "did not take effect")])
+def test_a_failed_restart_fails_the_start(learner: StartEtcd, tmp_path: Path, file: str, error: str) -> None:
+    (tmp_path / "1.snap").touch()
+    (tmp_path / file).write_text("failed")
+    with pytest.raises(ChangeFailedError, match=error):
+        learner.do(systemctl(tmp_path, STALLS))
+    assert asked(tmp_path).count("stop --no-block etcd.service") == 1
 
 
 def test_activating_is_not_active(tmp_path: Path) -> None:

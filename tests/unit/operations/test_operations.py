@@ -14,7 +14,7 @@ from requorum.changes.data_dir import MoveAside
 from requorum.changes.fetch import FetchTree
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
-from requorum.changes.service import EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
+from requorum.changes.service import EnableEtcd, ReloadUnits, StallRestart, StartEtcd, StopEtcd
 from requorum.etcd.config import env_file
 from requorum.facts import marker as marks
 from requorum.facts.host import HostFacts, MissingFactError
@@ -94,6 +94,20 @@ def test_a_joiner_gets_time_to_receive_a_large_database() -> None:
     large = replace(through, api=replace(through.api, status=replace(through.api.status, db_bytes=8 << 30)))
     *_, start = operations.etcd.start_joiner(leaderless(0), large)
     assert start == StartEtcd(ONE, patience=60 + 1717)
+
+
+@pytest.mark.parametrize(
+    ("is_learner", "version", "size", "restarts"),
+    [(True, "3.5.6", 1, True), (False, "3.5.6", 1, False), (True, "3.5.5", 1, False), (True, "3.5.6", 1 << 30, False)],
+    ids=["learner", "voter", "old etcd", "large database"],
+)
+def test_which_joiners_restart_if_they_stall(is_learner: bool, version: str, size: int, restarts: bool) -> None:
+    through, joiner = healthy(1), replace(emptied(0), machine=replace(emptied(0).machine, etcd_version=version))
+    assert through.api.status is not None
+    through = replace(through, api=replace(through.api, status=replace(through.api.status, db_bytes=size)))
+    *_, start = operations.etcd.start_joiner(joiner, through, is_learner=is_learner)
+    assert isinstance(start, StartEtcd)
+    assert start.if_stalled == (StallRestart(f"{DATA_DIR}/member/snap", (StopEtcd(ONE),)) if restarts else None)
 
 
 UNFORCED = [RemoveFile(ONE, FORCE), ReloadUnits(ONE, FORCE, False), RemoveFile(ONE, FORCE_ENVIRONMENT)]
