@@ -105,6 +105,27 @@ def test_learner_that_does_not_start_is_removed(lab3: Lab, tmp_path: Path, cause
 
 
 @pytest.mark.full
+def test_learner_that_breaks_after_a_raft_snapshot_is_removed(lab3: Lab, tmp_path: Path) -> None:
+    """The bump causes the snapshot. If the learner stalls, its restart fails. Otherwise it is killed as it becomes ready."""
+
+    def break_learner() -> None:
+        refuse = f"ExecStartPre=/bin/sh -c '! ls {lab3.record.spec.data_dir}/member/snap/*.snap'"
+        put(lab3, JOINER, KILLER, f"[Service]\nRestart=no\n{refuse}\nExecStartPost=/bin/kill -9 $MAINPID\n")
+        lab3.run(JOINER, "systemctl daemon-reload")
+
+    lab3.etcdctl(SURVIVOR, "put /registry/pods/default/web pod")
+    writes = lost(lab3)
+    done = run_with_pause(lab3, START, break_learner, tmp_path / "meet")
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[ROLLED_BACK, "The revision will be bumped"])
+    assert_alone(lab3, writes)
+    assert_fenced(lab3, JOINER, data=True)
+    lab3.run(JOINER, f"rm {KILLER} && systemctl daemon-reload")
+    killed = sabotaged(lab3, {"change": "PromoteMember", "how": "before"})
+    assert killed.returncode == -9, killed.stdout
+    assert_rerun_recovers(lab3, writes)
+
+
+@pytest.mark.full
 def test_joiner_start_may_exceed_the_systemd_timeout(lab3: Lab) -> None:
     """A joiner may have to receive gigabytes first. 160 MB is enough for Requorum to allow more than systemd's 90 s."""
     writes = written(lab3)
