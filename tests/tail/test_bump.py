@@ -31,6 +31,14 @@ def everything(member: Member, revision: int = 0) -> dict:
     return member.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
 
 
+def join(cluster: Cluster, member: Member) -> Member:
+    cluster.members.append(joiner := Member(member.etcd, cluster.folder, "joiner"))
+    member.client(30).call("cluster/member/add", peerURLs=[joiner.peer])
+    joiner.start([member, joiner], state="existing")
+    until("the new member", joiner.serves)
+    return joiner
+
+
 def stop_and_stage(member: Member, force: bump.Force | None = None) -> Path:
     member.process.terminate()
     member.process.wait(60)
@@ -68,10 +76,7 @@ def test_only_the_revision_changes(etcds: list[Etcd], tmp_path: Path, was_compac
             with pytest.raises(ValueError, match="compacted"):
                 everything(member, revision - 1)
 
-            cluster.members.append(joiner := Member(etcd, cluster.folder, "joiner"))
-            member.client(30).call("cluster/member/add", peerURLs=[joiner.peer])
-            joiner.start(cluster.members, state="existing")
-            until("the new member", joiner.serves)
+            joiner = join(cluster, member)
             ctl(joiner, "lease", "revoke", "7")
             ctl(joiner, "compact", "--physical", str(revision + 1))
             assert put(joiner, {b"later": b"x"}) == revision + 2
@@ -83,7 +88,7 @@ def test_only_the_revision_changes(etcds: list[Etcd], tmp_path: Path, was_compac
 def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) -> None:
     """If the database is behind the WAL, those writes keep their revisions, and explain the differences from the backup."""
     for etcd in etcds:
-        with Cluster.of(etcd, tmp_path / etcd.version, 2) as cluster:
+        with Cluster.of(etcd, tmp_path / etcd.version, 2 if is_behind else 3) as cluster:
             member, backup, report = cluster.members[0], cluster.folder / "db", cluster.folder / "report"
             ctl(member, "compact", "--physical", str(put(member, {b"kept": b"x"})))
             base = put(member, {b"gone": b"x", b"changed": b"x"})
@@ -117,6 +122,10 @@ def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) 
                 assert has_hashes_of_copy(host, file.facts, file, copy) == etcd.supports_hash
                 for wrong in (replace(copy, hash=copy.base_hash), replace(copy, base_hash=copy.hash)):
                     assert not has_hashes_of_copy(host, file.facts, file, wrong)
+            else:  # One start has both removed the members and saved the Raft snapshot.
+                joiner = join(cluster, member)
+                assert put(joiner, {b"later": b"x"}) == revision + 1
+                assert len(joiner.client(30).call("cluster/member/list")["members"]) == 2
 
 
 def copy_revision(member: Member, to: Path) -> int:
