@@ -241,3 +241,16 @@ def test_static_pod_is_bumped_before_the_masters_restart(labs: Labs) -> None:
     assert_cluster_complete(lab, writes)
     assert_masters_serve(lab, list(lab.hosts), ["before"], "after")
     assert (bumps_on(lab, lab.hosts[1].short), left_behind(lab)) == (1, [])
+
+
+@pytest.mark.full
+def test_container_never_serves_the_old_revision(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="container", release="trixie")
+    write_pods(lab, SURVIVOR, 1)
+    writes = written(lab, 20)
+    lab.break_hosts(LOST, "dead")
+    with writing(lab) as acknowledged:
+        done = run(lab, inventory=declared_lost(lab, LOST, tmp_path / "lost.yaml"))
+    assert_recovered(done, "lost", "The revision was bumped")
+    assert min(acknowledged.values()) > MARGIN
+    assert_cluster_complete(lab, writes, [SURVIVOR])
