@@ -81,7 +81,7 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
 def describe_failure(facts: HostFacts) -> str:
     """Return what is known about a member that does not serve, with the last distinct errors of its service log."""
     if is_stopped(facts):
-        return lines(f"etcd is {'hung' if facts.hung_process else facts.unit.state}.", _recorded_failure(facts))
+        return lines("etcd is hung." if facts.hung_process else facts.unit.state_sentence, _recorded_failure(facts))
     errors = facts.activity.errors if facts.activity else ()
     return lines("etcd is running but does not serve." + " Its last errors are:" * bool(errors), *map(command, errors))
 

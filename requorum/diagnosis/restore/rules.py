@@ -224,8 +224,8 @@ def _describe_host(facts: HostFacts | UnreachableHost) -> str:
     if facts.api.is_healthy:
         return "It is serving a cluster that was never written to." if is_never_written(facts) else "It is serving."
     if facts.data is None or lacks_usable_data(facts) or facts.data.is_damaged:
-        return f"{as_sentence(describe_unusable_data(facts))} etcd is {facts.unit.state}."
-    return f"Its data is intact, at revision {facts.data.revision}. etcd is {facts.unit.state}."
+        return f"{as_sentence(describe_unusable_data(facts))} {facts.unit.state_sentence}"
+    return f"Its data is intact, at revision {facts.data.revision}. {facts.unit.state_sentence}"
 
 
 def _how_to_finish(cluster: RestoredCluster) -> str:

@@ -51,7 +51,7 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
     if voter.member in outage.unstarted:
         subject += " (added, no start recorded)"
     if facts and (found := outage.hosts.assessments[facts.name]).standing in (Standing.APART, Standing.REJOINED):
-        return f"{subject}: {found.reason} etcd is {facts.unit.state}."
+        return f"{subject}: {found.reason} {facts.unit.state_sentence}"
     if voter.state is MemberState.LOST:
         return f"{subject}: The host is {'unreachable' if voter.host else 'not in the inventory'} and declared lost."
     if facts is None:
@@ -60,11 +60,11 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
             return f"{subject}: {where} The member is running, so it cannot count as lost: {listeners}"
         return f"{subject}: {where} The member may be running."
     if voter.state is MemberState.REPLACED:
-        return f"{subject}: It cannot return with its data. etcd is {facts.unit.state}."
+        return f"{subject}: It cannot return with its data. {facts.unit.state_sentence}"
     if voter.state is MemberState.HALF_FORCED:
         return f"{subject}: A forced start began but elected no leader. It can only be forced again."
     data = "Its data is intact." if voter.state is MemberState.INTACT else as_sentence(describe_unusable_data(facts))
-    line = f"{subject}: {data} etcd is {facts.unit.state}."
+    line = f"{subject}: {data} {facts.unit.state_sentence}"
     return Routine(line) if voter.state is MemberState.INTACT else line
 
 

@@ -258,12 +258,20 @@ class Unit:
     @property
     def state(self) -> str:
         """The state for a message, such as `activating (start)`."""
-        text = f"{self.active} ({self.sub})"
+        text = self.active if self.sub == self.active else f"{self.active} ({self.sub})"
         if self.masked:
             text += ", masked"
         elif self.file_state == "disabled":
             text += ", disabled"
         return text + (", fenced" if self.fenced else "")
+
+    @property
+    def state_sentence(self) -> str:
+        """The state as a sentence."""
+        if self.active != "failed":
+            return f"etcd is {self.state}."
+        marks = self.state.split(", ")[1:]
+        return f"etcd has failed, and is {' and '.join(marks)}." if marks else "etcd has failed."
 
     def without_file(self, path: str) -> Unit:
         """Return the facts as they are after `path` is deleted. Only Requorum's own files make a difference."""

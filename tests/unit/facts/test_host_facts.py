@@ -63,6 +63,13 @@ def test_unit(state: str, expected: str, running: bool, masked: bool, fenced: bo
     assert (found.main_pid > 0) == (state in ("healthy", "deaf"))
 
 
+def test_the_state_as_a_sentence() -> None:
+    failed, fenced = (replace(unit_of(one), active="failed", sub="failed") for one in ("stopped", "fenced"))
+    assert (failed.state, failed.state_sentence) == ("failed", "etcd has failed.")
+    assert fenced.state_sentence == "etcd has failed, and is fenced."
+    assert unit_of("masked").state_sentence == "etcd is inactive (dead), masked."
+
+
 def test_a_unit_that_crash_loops_counts_as_running() -> None:
     """It is about to start again, so it must be stopped like a running one."""
     found = unit_of("emptied")
