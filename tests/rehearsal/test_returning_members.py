@@ -87,6 +87,8 @@ def test_a_container_or_a_pod(labs: Callable[..., Lab], tmp_path: Path, runtime:
         set_times(lab, *lab.hosts, backoff_first=1, backoff_most=10)
     survivor, *lost = (host.short for host in lab.hosts)
     writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
+    # A bump would compact the revision at which the keys are compared.
+    inventory.write_text(inventory.read_text().replace("\netcd:\n", "\netcd:\n  bump_revision: false\n"))
     back = lambda: start_old_quorum(lab, lost)  # noqa: E731
     done = run_with_pause(lab, SNAPSHOT.format(survivor), back, tmp_path / "meet", inventory=inventory)
     says = [f"{host}.example.com came back and is now fenced" for host in lost]
