@@ -57,6 +57,7 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
 def test_bump_revision(host: Host, cluster: Cluster) -> None:
     """Step 41.7 does not apply after an alarm, to a bump by `snapshot restore`, or if the cluster is forced already.
 
+    A plan that was approved with this step keeps it too.
     The bump is made and tried on a copy. The member is stopped first, so that it acknowledges no further write.
     """
     facts, bump = host.facts, BumpCheck(cluster)

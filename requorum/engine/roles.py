@@ -25,6 +25,8 @@ from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 CONTROL_NODE = "bastion"
 """The host name of the machine that runs Requorum, as stored in step ids and journals."""
+_LATE_BUMP = "test_bump_revision"
+"""The step that bumps after the forced start. A plan that was approved with it keeps that order."""
 
 
 class Role(str, Enum):
@@ -177,6 +179,8 @@ class Roles:
     """The reachable etcd hosts and client-only hosts."""
     orders: Sequence[CertificateOrder]
     """The certificates that have to be issued."""
+    approved_steps: Collection[str] = ()
+    """See `Run.approved_steps`."""
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
@@ -214,7 +218,9 @@ class Roles:
             Role.FORCED_ON_COPY: {
                 name
                 for name in bumped
-                if self._is_quorum_lost and _can_force_on_copy(reached[name], diagnosis.bump_record)
+                if self._is_quorum_lost
+                and _can_force_on_copy(reached[name], diagnosis.bump_record)
+                and f"{_LATE_BUMP}[{name}]" not in self.approved_steps
             },
             Role.RESTARTED_LAST: self._restarted_last(final) - bumped,
             Role.AFFECTED: affected,

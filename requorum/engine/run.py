@@ -164,7 +164,7 @@ class Run:
     def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs. It opens its own connections, journal and lock."""
         shared = {key: value for key, value in self.__dict__.items() if key not in _PER_PROCESS}
-        return shared | {"diallers": {name: found for name, one in self.diallers.items() if (found := one.silence)}}
+        return shared | {"diallers": {name: found for name, one in self.diallers.items() if (found := one.handover)}}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         self.__dict__.update(state)
@@ -438,7 +438,7 @@ class Run:
             roles.reached,
             roles.all_reached,
         ):
-            roles = self._roles = Roles(*basis, self.orders())
+            roles = self._roles = Roles(*basis, self.orders(), self.approved_steps)
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:

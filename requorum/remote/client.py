@@ -115,6 +115,18 @@ class Remote:
         self._was_disconnected = False
         self._has_openssh_failed = False
 
+    def connect_patiently(self) -> None:
+        """Like `connect`, but give a slow host its full timeout. Work that begins before the survey's end needs this."""
+        try:
+            self.connect()
+        except UnreachableError:
+            if self._dialler is None:
+                raise
+            self._dialler.await_first_dial()
+            if not (self._dialler.silence or self._dialler.has_returned):
+                raise
+            self.connect()
+
     def connect(self) -> None:
         """Connect, unless already connected.
 

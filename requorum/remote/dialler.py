@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.remote.connection import SshConnection, connect, no_response
 from requorum.remote.endpoint import Endpoint, Host, resolve
@@ -72,6 +72,13 @@ class Dialler:
             own = 0.0 if self._since is None else time.monotonic() - self._since
             return Silence(self._earlier_seconds + own, self._error)
 
+    @property
+    def handover(self) -> Silence | None:
+        """What a worker continues from. It would miss the answer to a first dial that is still open, so it starts over."""
+        with self._changed:
+            silence = self.silence
+            return replace(silence, seconds=0.0) if silence and self._first in self._dials else silence
+
     def open(self) -> SshConnection:
         """Return a new connection. Raises the errors of `connect`, early if the host does not respond.
 
@@ -93,10 +100,15 @@ class Dialler:
             self._note_response(is_alive=True)
         return connection
 
-    def finish_first_dial(self) -> None:
+    def await_first_dial(self) -> None:
         """Wait until the first dial has ended. `silence` is then what an ordinary connection would have found."""
         with self._changed:
             self._changed.wait_for(lambda: self._has_responded or self._first not in self._dials)
+
+    def finish_first_dial(self) -> None:
+        """Wait for the first dial on behalf of the survey, which then takes over its result."""
+        with self._changed:
+            self.await_first_dial()
             self.is_provisional = False
 
     def wait_out(self, *, leaving: float = 0.0) -> None:

@@ -27,7 +27,7 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_masters import assert_masters_serve, create_config_map
-from tests.releases import SECOND
+from tests.releases import SECOND, THIRD
 
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
 POD = b"/registry/pods/default/web"
@@ -198,6 +198,18 @@ def test_bump_of_the_second_release_is_finished(labs: Labs, tmp_path: Path, wher
     assert_cluster_complete(lab, writes)
     assert COMPACTED in watch(lab, LOST[0], seen)
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
+
+
+@pytest.mark.full
+def test_plan_of_the_third_release_keeps_its_late_bump(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(release="trixie")
+    writes = written(lab, 20)
+    seen = lose_ahead_of_survivor(lab)
+    lab.boot(*LOST, wipe=True)
+    done = run(lab, f"--plan-file={Release(THIRD, tmp_path).run(lab, '--plan').folder / 'plan.json'}")
+    assert_recovered(done, "lost", "are as planned", "3 of 3 members", "The revision was bumped")
+    assert_cluster_complete(lab, writes)
+    assert COMPACTED in watch(lab, LOST[0], seen)
 
 
 @pytest.mark.full

@@ -220,6 +220,7 @@ class SnapshotSource:
             raise SnapshotError(Problem("snapshot-not-found", host, summary, "Give the full path after the colon."))
         remote = self._remotes[host]
         try:
+            remote.connect_patiently()
             size, modified, path = _locate(remote, path)
             copy = self._temporary / "fetched" / "snapshot.db"
             copy.parent.mkdir()

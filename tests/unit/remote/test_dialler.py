@@ -17,6 +17,7 @@ import pytest
 from requorum.audit.journal.records import Mode
 from requorum.decisions import Decisions
 from requorum.engine.run import Run
+from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.surveyor import Surveyor, as_unreachable
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -89,6 +90,25 @@ def test_a_return_is_noticed_unasked(dialler: Dialler, network: FakeNetwork, err
     assert dialler.silence
     network.release()
     assert becomes_true(lambda: dialler.has_returned)
+
+
+def test_a_worker_does_not_repeat_a_finished_wait(dialler: Dialler, network: FakeNetwork) -> None:
+    network.release(TimeoutError())
+    dialler.finish_first_dial()
+    assert dialler.handover
+    assert dialler.handover.seconds > 0
+
+
+@pytest.mark.parametrize(("error", "found"), [(None, "snapshot-not-found"), (NO_ROUTE, "No route to host")])
+def test_a_snapshot_on_a_slow_host_is_waited_for(
+    sshd: Sshd, network: FakeNetwork, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: OSError | None, found: str
+) -> None:
+    wait = Dialler.await_first_dial
+    monkeypatch.setattr(Dialler, "await_first_dial", lambda dialler: (network.release(error), wait(dialler)))
+    with closing(Dialler(sshd.host())) as dialler, closing(Remote(sshd.host(), dialler=dialler)) as remote:
+        _, [problem] = SnapshotSource(f"{remote.name}:{tmp_path}/none.db", "prod", {remote.name: remote}).result()
+        assert found in f"{problem.code} {problem.summary}"
+        assert dialler.is_provisional, "the survey would keep its outdated result"
 
 
 def test_each_caller_dials_anew(dialler: Dialler, network: FakeNetwork, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -186,7 +206,7 @@ def test_a_recovery_begins_while_lost_hosts_are_dialled(run: Run, network: FakeN
     with closing(pickle.loads(pickle.dumps(run))) as worker:
         assert list(worker.diallers) == [name(1), name(2)], "a reached host always gets the full timeout"
         dialler = worker.diallers[name(1)]
-        assert dialler.silence.seconds > 0
+        assert dialler.silence.seconds == 0, "the answer to the open dial would not reach the worker"
         dialler.watch()
         network.release()
         assert becomes_true(lambda: dialler.has_returned)

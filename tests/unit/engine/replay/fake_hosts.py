@@ -29,6 +29,9 @@ class FakeRemote(LocalRunner):
     def run(self, script, *, seconds=30, clients_data=False):
         return super().run(script, seconds=seconds)
 
+    def connect_patiently(self):
+        """Do nothing, because this host is the local machine."""
+
     def fetch(self, script, to, *, seconds, size=0):
         with to.open("wb") as file:
             done = subprocess.run(
