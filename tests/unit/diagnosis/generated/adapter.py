@@ -51,7 +51,7 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
         return Outcome(given, "usage error", ("flags-rejected",))
     with TemporaryDirectory() as folder, fake_hosts(world):
         run = Run("recovery", inventory, Path(folder), "r1", "ada@desk", 1, ())
-        inspection._survey(run)
+        inspection._survey(run, may_go_ahead=False)
         problems = inspection._find_problems(run)
         asked = look_ahead(run, problems, partial(inspection._find_problems, run)).decisions
         found = run.current_diagnosis
