@@ -41,7 +41,7 @@ ready yet", Kubernetes issue 59275), and without a quorum no API server starts. 
 """
 
 SETTLE_SECONDS = 5
-"""How long a signalled etcd must stay gone. A container that the node service still manages is back within 2 s."""
+"""How long etcd must stay gone after a signal or a crash. A container that the node service restarts is back within 2 s."""
 
 _MOVE = define_move(OPENSHIFT)
 
@@ -74,13 +74,16 @@ class ParkManifest(Change):
 
     def act(self) -> str:
         return f"""{_MOVE}{CLOSE_STALLED}
+may_start=
 if etcd_lives; then
 {_require_node_service(self.node)}
+elif [ -f {MANIFEST} ] && systemctl is-active -q {self.node}; then
+  may_start=yes  # the node service finishes a start that it has begun, even without the manifest
 fi
 move_manifest {quote(self.to)} || return 1
 {_SIGNAL_LATE}
 seen=$SECONDS
-until holds && {{ [ -z "$last_signal" ] || [ $((SECONDS - seen)) -ge {SETTLE_SECONDS} ]; }}; do
+until holds && {{ [ -z "$last_signal$may_start" ] || [ $((SECONDS - seen)) -ge {SETTLE_SECONDS} ]; }}; do
   if etcd_lives; then
     seen=$SECONDS
     # Signal only processes in pods. Others named etcd, such as `etcd gateway`, are not Requorum's to stop.

@@ -129,6 +129,19 @@ kill() {{
     assert host.there(MANIFEST, PARKED, "lives") == [False, True, False]
 
 
+def test_a_container_that_was_already_starting_is_stopped(host: Rooted) -> None:
+    """The pod is in a crash loop, and its next process appears only after the manifest is gone."""
+    host.put(MANIFEST, "pod")
+    host.put("starting")
+    fakes = f"""sleep() {{ [ ! -e {host.root}/starting ] || mv {host.root}/starting {host.root}/lives; command sleep; }}
+xargs() {{ echo /proc/4242/cgroup; }}
+kill() {{ rm {host.root}/lives; }}
+"""
+    script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-ge 5 ]", "-ge 2 ]")
+    assert host.run(fakes + script, seconds=20).exit == 0
+    assert host.there(PARKED, "starting", "lives") == [True, False, False]
+
+
 def test_etcd_outside_any_pod_is_not_signalled(host: Rooted) -> None:
     host.put(MANIFEST, "pod")
     host.put("lives")
