@@ -55,9 +55,9 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
 
 @step(47.5, "Bump the revision", on=bumped_late, when=FROM_SURVIVOR)
 def test_bump_revision(host: Host, cluster: Cluster) -> None:
-    """Step 41.7 does not apply after an alarm, to a bump by `snapshot restore`, or if the cluster is forced already.
+    """This step makes the bump if step 41.7 could not make it before the first start.
 
-    A plan that was approved with this step keeps it too.
+    That happens after an alarm, with `snapshot restore`, on a cluster that is already forced, and with a plan from before 0.3.0.
     The bump is made and tried on a copy. The member is stopped first, so that it acknowledges no further write.
     """
     facts, bump = host.facts, BumpCheck(cluster)

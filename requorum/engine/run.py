@@ -382,7 +382,7 @@ class Run:
         silences = {name: self.diallers[name].silence for name in names}
         self._awaited = {n: PendingRead("facts", time.monotonic() - one.seconds) for n, one in silences.items() if one}
         for name in names:
-            self.diallers[name].finish_first_dial()
+            self.diallers[name].hand_over_to_survey()
         self._awaited = {}
         return any(self.diallers[name].silence is None for name in names)
 

@@ -59,7 +59,7 @@ class Dialler:
         self._last_ended = time.monotonic()
         self._has_responded = self._is_closed = self._is_watching = False
         self.is_provisional = False
-        """`open` has not waited for the first dial, and `finish_first_dial` has not been called since."""
+        """`open` has not waited for the first dial, and `hand_over_to_survey` has not been called since."""
         self.has_returned = False
         """An SSH server has responded after the host was reported as unreachable. It may be gone again."""
 
@@ -82,7 +82,7 @@ class Dialler:
     def open(self) -> SshConnection:
         """Return a new connection. Raises the errors of `connect`, early if the host does not respond.
 
-        The first such error is provisional: see `finish_first_dial`.
+        The first such error is provisional: see `hand_over_to_survey`.
         """
         endpoint = resolve(self._host)
         with self._changed:
@@ -105,7 +105,7 @@ class Dialler:
         with self._changed:
             self._changed.wait_for(lambda: self._has_responded or self._first not in self._dials)
 
-    def finish_first_dial(self) -> None:
+    def hand_over_to_survey(self) -> None:
         """Wait for the first dial on behalf of the survey, which then takes over its result."""
         with self._changed:
             self.await_first_dial()

@@ -259,19 +259,20 @@ class Unit:
     def state(self) -> str:
         """The state for a message, such as `activating (start)`."""
         text = self.active if self.sub == self.active else f"{self.active} ({self.sub})"
-        if self.masked:
-            text += ", masked"
-        elif self.file_state == "disabled":
-            text += ", disabled"
-        return text + (", fenced" if self.fenced else "")
+        return ", ".join([text, *self._start_barriers])
+
+    @property
+    def _start_barriers(self) -> list[str]:
+        barriers = ["masked"] if self.masked else ["disabled"] if self.file_state == "disabled" else []
+        return [*barriers, "fenced"] if self.fenced else barriers
 
     @property
     def state_sentence(self) -> str:
         """The state as a sentence."""
         if self.active != "failed":
             return f"etcd is {self.state}."
-        marks = self.state.split(", ")[1:]
-        return f"etcd has failed, and is {' and '.join(marks)}." if marks else "etcd has failed."
+        barriers = " and ".join(self._start_barriers)
+        return f"etcd has failed, and is {barriers}." if barriers else "etcd has failed."
 
     def without_file(self, path: str) -> Unit:
         """Return the facts as they are after `path` is deleted. Only Requorum's own files make a difference."""

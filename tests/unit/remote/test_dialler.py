@@ -76,7 +76,7 @@ def dialler(sshd: Sshd, network: FakeNetwork) -> Iterator[Dialler]:
 
 def test_a_late_answer_to_the_first_dial_counts(dialler: Dialler, network: FakeNetwork) -> None:
     network.release()
-    dialler.finish_first_dial()
+    dialler.hand_over_to_survey()
     assert (dialler.silence, dialler.has_returned) == (None, True)
     dialler.open().close()
 
@@ -84,7 +84,7 @@ def test_a_late_answer_to_the_first_dial_counts(dialler: Dialler, network: FakeN
 @pytest.mark.parametrize(("error", "found"), [(TimeoutError(), "in 10 s"), (NO_ROUTE, "No route")])
 def test_a_return_is_noticed_unasked(dialler: Dialler, network: FakeNetwork, error: OSError, found: str) -> None:
     network.release(error)
-    dialler.finish_first_dial()
+    dialler.hand_over_to_survey()
     with pytest.raises(UnreachableError, match=found):
         dialler.open()
     assert dialler.silence
@@ -94,7 +94,7 @@ def test_a_return_is_noticed_unasked(dialler: Dialler, network: FakeNetwork, err
 
 def test_a_worker_does_not_repeat_a_finished_wait(dialler: Dialler, network: FakeNetwork) -> None:
     network.release(TimeoutError())
-    dialler.finish_first_dial()
+    dialler.hand_over_to_survey()
     assert dialler.handover
     assert dialler.handover.seconds > 0
 
@@ -131,7 +131,7 @@ def test_a_closed_port_is_neither_waited_for_nor_a_return(sshd: Sshd) -> None:
     with closing(Dialler(sshd.host(port=free_port()))) as dialler:
         with pytest.raises(UnreachableError):
             dialler.open()
-        dialler.finish_first_dial()
+        dialler.hand_over_to_survey()
         assert (dialler.silence, dialler.has_returned) == (None, False)
 
 
@@ -156,7 +156,7 @@ def test_a_slow_host_behind_a_jump_host(sshd: Sshd, monkeypatch: pytest.MonkeyPa
     with pytest.raises(UnreachableError, match="so far"):
         dialler.open()
     released.set()
-    dialler.finish_first_dial()
+    dialler.hand_over_to_survey()
     assert dialler.has_returned
 
 
@@ -174,7 +174,7 @@ class Case:
 @pytest.fixture
 def run(case: Case, sshd: Sshd, network: FakeNetwork, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Run]:
     """A run after its survey. The facts are fakes; the dials and the diagnosis are real."""
-    finish = Dialler.finish_first_dial
+    finish = Dialler.hand_over_to_survey
 
     def release_and_finish(dialler: Dialler) -> None:
         network.release(case.error)
@@ -188,7 +188,7 @@ def run(case: Case, sshd: Sshd, network: FakeNetwork, tmp_path: Path, monkeypatc
         return stopped(n)
 
     monkeypatch.setattr("requorum.remote.dialler.resolve", lambda _: resolve(sshd.host()))
-    monkeypatch.setattr(Dialler, "finish_first_dial", release_and_finish)
+    monkeypatch.setattr(Dialler, "hand_over_to_survey", release_and_finish)
     monkeypatch.setattr(Surveyor, "all", lambda _: {name(0): case.first, name(1): read(1), name(2): read(2)})
     monkeypatch.setattr(Surveyor, "probe_ports_again", lambda *_: {})
     monkeypatch.setattr(Remote, "_execute", lambda *_: pytest.fail("a command was to be run"))
