@@ -44,8 +44,8 @@ COMMAND = (
     + IS_RUNNING
     + r"""
 etcdctl=$(tool etcdctl) || exit 0  # an image's etcdctl is available only while etcd is running
+words=$(ETCDCTL_API=2 "$etcdctl" --help 2>&1) || [ -e "$etcdctl" ] || exit 0  # its container may have just exited
 echo there=yes
-words=$(ETCDCTL_API=2 "$etcdctl" --help 2>&1)
 for word in backup cluster-health; do grep -q "^\s*$word\s" <<< "$words" && echo "knows=$word"; done
 # A member serves no client until it has had a leader, so every query would time out.
 find_runtime

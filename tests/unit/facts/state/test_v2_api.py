@@ -183,3 +183,13 @@ def test_ctl2_within_runs_in_its_own_shell(tmp_path: Path) -> None:
     assert (output.exit, output.stdout, output.stderr) == (0, "<watch><--after-index=7></a key>", "")
     within = "ctl2() { beside_etcd etcdctl apart; asked_for /proc/self/comm; }; ctl2_within 5"
     assert shell.run(f"{CTL}{v2_api.CTL2}{within}", seconds=10).stderr == ""  # etcdctl is in an image
+
+
+@pytest.mark.parametrize(
+    ("script", "is_there"), [('rm "$0"; exit 127', False), ("exit 1", True)], ids=["gone", "fails"]
+)
+def test_an_etcdctl_that_ended_with_its_container_is_not_judged(tmp_path: Path, script: str, is_there: bool) -> None:
+    stand_in(tmp_path, "etcdctl", script)
+    stand_in(tmp_path, "systemctl", "exit 0")
+    found = v2_api.parse(LocalShell(tmp_path).run(v2_api.COMMAND, seconds=20).stdout)
+    assert (found.there, found.supports_v2) == (is_there, False)
