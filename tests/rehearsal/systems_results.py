@@ -39,7 +39,7 @@ class Result:
     etcd: str
     scenario: str
     why: str
-    """The first line of the failure; empty if the test passed."""
+    """The failure; empty if the test passed."""
     at: str
     commit: str
 
@@ -56,7 +56,7 @@ def record(test: str, spec: Spec, scenario: str, why: str) -> None:
     if not FILE:
         return
     at = datetime.now(timezone.utc).isoformat(timespec="seconds")
-    result = Result(test, _inputs(test), spec.topology, etcd_of(spec), scenario, why.partition("\n")[0], at, commit())
+    result = Result(test, _inputs(test), spec.topology, etcd_of(spec), scenario, why, at, commit())
     with locked(Path(f"{FILE}.lock"), "the results"):
         with open(FILE, "ab") as stream:
             stream.write(f"{json.dumps(asdict(result))}\n".encode())
@@ -81,7 +81,7 @@ def _latest() -> dict[str, Result]:
 
 
 def _table(runs: Sequence[Result]) -> str:
-    failed = [f"- failed: `{one.test}`: {one.why}" for one in runs if one.why]
+    failed = [f"- failed: `{one.test}`: {one.why.splitlines()[0]}" for one in runs if one.why]
     topologies = (*TOPOLOGIES, *WITH_ENGINE)
     lines = [
         "# Results by topology and etcd version",
