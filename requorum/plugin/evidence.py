@@ -36,11 +36,18 @@ RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page"
 
 @contextmanager
 def loading_renderers() -> Iterator[None]:
-    """Import the renderers in another thread while the block waits for the hosts."""
+    """Prepare the renderers in another thread while the block waits for the hosts."""
     with ThreadPoolExecutor(max_workers=1) as pool:
-        for module in RENDERERS:
-            pool.submit(importlib.import_module, module)  # an error is raised again by the import that needs it
+        pool.submit(_load_renderers)  # an error is raised again when the report is written
         yield
+
+
+def _load_renderers() -> None:
+    from requorum.audit.report.html import compile_templates
+
+    for module in RENDERERS:
+        importlib.import_module(module)
+    compile_templates()
 
 
 class Evidence:

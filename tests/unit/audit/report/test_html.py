@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import jinja2
+import pytest
+
 from requorum.audit.journal.records import (
     ChangeEnded,
     Confirmed,
@@ -15,6 +18,7 @@ from requorum.audit.journal.records import (
 )
 from requorum.audit.report.conclusion import conclude
 from requorum.audit.report.html import render_page
+from requorum.plugin.evidence import loading_renderers
 from tests.unit.audit.journals import (
     HOSTS,
     OTHERS,
@@ -28,6 +32,13 @@ from tests.unit.audit.journals import (
     step,
     step_id,
 )
+
+
+def test_templates_are_compiled_during_the_final_survey(report_of: ReportOf, monkeypatch: pytest.MonkeyPatch) -> None:
+    with loading_renderers():
+        report = report_of(opening("checks"))
+    monkeypatch.delattr(jinja2.Environment, "compile")
+    assert "</html>" in render_page(report)
 
 
 def test_a_failed_check_is_reported_as_changing_nothing(report_of: ReportOf) -> None:
