@@ -17,7 +17,7 @@ from requorum.audit.journal.records import (
     VerdictGiven,
 )
 from requorum.audit.report.conclusion import conclude
-from requorum.audit.report.html import render_page
+from requorum.audit.report.html import _environment, render_page
 from requorum.plugin.evidence import loading_renderers
 from tests.unit.audit.journals import (
     HOSTS,
@@ -35,6 +35,7 @@ from tests.unit.audit.journals import (
 
 
 def test_templates_are_compiled_during_the_final_survey(report_of: ReportOf, monkeypatch: pytest.MonkeyPatch) -> None:
+    _environment.cache_clear()
     with loading_renderers():
         report = report_of(opening("checks"))
     monkeypatch.delattr(jinja2.Environment, "compile")
