@@ -1,6 +1,7 @@
 """List the public interface of this checkout.
 
-To record a new release: python -m tests.unit.interface > tests/unit/interfaces/COMMIT.json
+To record a new release, run `python -m tests.unit.interface` in a clean checkout of its commit, and save the output as
+tests/unit/interfaces/COMMIT.json.
 When code moves, change this module. Never change a recorded file.
 """
 

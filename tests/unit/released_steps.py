@@ -84,6 +84,12 @@ def element_of(iterable: Any) -> Instance:
     return instance_of(arguments[0]) if arguments else UNKNOWN
 
 
+def value_of(mapping: Any) -> Instance:
+    if isinstance(mapping, Instance) and typing.get_origin(mapping.type) in (dict, Mapping):
+        return instance_of(typing.get_args(mapping.type)[1])
+    return UNKNOWN
+
+
 @functools.cache
 def assigned_attributes(owner: type) -> set[str]:
     """Return the names that a class's methods assign to on `self`."""
@@ -196,9 +202,7 @@ class Checker(ast.NodeVisitor):
         container = self.visit(node.value)
         if self.visit(node.slice) is str and container is list:
             return FOREIGN
-        if isinstance(container, Instance) and typing.get_origin(container.type) in (dict, Mapping):
-            return instance_of(typing.get_args(container.type)[1])
-        return UNKNOWN
+        return value_of(container)
 
     def visit_AnnAssign(self, node: ast.AnnAssign) -> None:
         self.generic_visit(node)
@@ -215,6 +219,8 @@ class Checker(ast.NodeVisitor):
         keywords.pop(None, None)  # The names in `**mapping` are not known.
         if isinstance(called, type) and called in self._instances:
             return self._instances[called]
+        if called == UNKNOWN and isinstance(node.func, ast.Attribute) and node.func.attr == "get":
+            return value_of(self.visit(node.func.value))
         if called is map and isinstance(arguments[0], Method):
             return Instance(list[annotation_of(arguments[0].function, "return")])
         if called is sorted:
