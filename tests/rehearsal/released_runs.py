@@ -7,16 +7,21 @@ Example:
 
 from __future__ import annotations
 
+import json
 import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
+import pytest
+
 from lab import Lab
+from requorum.audit.integrity.verify import Status, verify
 from tests.rehearsal.runbook_runs import HANGS, PROJECT, Done, environment, for_saboteur, run
-from tests.releases import check_out
+from tests.releases import FIRST, RELEASES, check_out
 
 
 class Release:
@@ -78,3 +83,27 @@ def python_in(checkout: Path, *arguments: str | Path) -> str:
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
+
+
+def sampled(*in_ci: str, since: str = FIRST) -> pytest.MarkDecorator:
+    """Set `commit` to each release from `since` on. CI runs only those that are named."""
+    commits = RELEASES[RELEASES.index(since) :]
+    marked = [pytest.param(commit, marks=() if commit in in_ci else pytest.mark.full) for commit in commits]
+    return pytest.mark.parametrize("commit", marked)
+
+
+def assert_fully_readable(folder: Path, release: Release, status: Status) -> None:
+    """Assert that today's reader finds everything in a run directory of the release that the release's own reader finds."""
+    assert verify(folder).status is status, verify(folder).findings
+    # A reader renders only what is missing, and under a seal only what comes out with the sealed hash.
+    derived = shutil.ignore_patterns("allure-results", "report.html", "summary.json", "seal.json*")
+    summaries = []
+    for reader in (release.checkout, PROJECT):
+        with tempfile.TemporaryDirectory() as directory:
+            copy = shutil.copytree(folder, Path(directory, folder.name), ignore=derived)
+            python_in(reader, "-m", "requorum.audit", copy)
+            summary = json.loads((copy / "summary.json").read_text(encoding="utf-8"))
+            summaries.append(summary | {"allure results": len(list(copy.glob("allure-results/*-result.json")))})
+            assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
+    then, now = summaries
+    assert {key: now[key] for key in then} == then, (then, now)

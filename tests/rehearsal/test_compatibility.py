@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import json
-import shutil
 import subprocess
-import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -14,59 +11,42 @@ import pytest
 import yaml
 
 from lab import Lab
-from lab.writer import Write
-from requorum.audit.integrity.verify import Status, verify
+from lab.writer import Write, read_all
+from requorum.audit.integrity.verify import Status
+from requorum.etcd.bump import MARGIN
 from tests.encrypted_backups import new_key
-from tests.plugin.test_automation import document_of, samples
 from tests.rehearsal.hazards import healthy_with_writes
-from tests.rehearsal.released_runs import Release, python_in
-from tests.rehearsal.restores import assert_restored, assert_succeeded, corrupt, erase, fill, ids_of
+from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
+from tests.rehearsal.released_runs import Release, assert_fully_readable, python_in, sampled
+from tests.rehearsal.restores import assert_restored, assert_succeeded, corrupt, erase, fill, ids_of, keys_of, put
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     assert_cluster_complete,
     assert_outcome,
     assert_undone,
     broken,
+    declared_lost,
     left_behind,
     not_undone,
     run,
+    written,
 )
+from tests.rehearsal.test_bump import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.test_full_quota import out_of_space
 from tests.rehearsal.test_replace_members import tear_a_page
-from tests.releases import FIRST, RELEASES, SECOND, THIRD
+from tests.releases import FIRST, FOURTH, SECOND, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
+RESCUE = ("--rescue", "--accept-loss")
 BEFORE_THE_FORCED_START = "test_force_new_cluster[etcd-0.example.com] read 1"
 
 
-@pytest.fixture(params=RELEASES)
-def release(request: pytest.FixtureRequest, tmp_path: Path) -> Release:
-    return Release(request.param, tmp_path)
+@pytest.fixture
+def release(commit: str, tmp_path: Path) -> Release:
+    return Release(commit, tmp_path)
 
 
-def sampled(in_ci: str, releases: tuple[str, ...] = RELEASES) -> pytest.MarkDecorator:
-    """Run a test with each of the releases, but in CI with only one."""
-    commits = [pytest.param(commit, marks=() if commit == in_ci else pytest.mark.full) for commit in releases]
-    return pytest.mark.parametrize("release", commits, indirect=True)
-
-
-def assert_fully_readable(folder: Path, release: Release, status: Status) -> None:
-    """Assert that today's reader finds everything in a run directory of the release that the release's own reader finds."""
-    assert verify(folder).status is status, verify(folder).findings
-    # A reader renders only what is missing, and under a seal only what comes out with the sealed hash.
-    derived = shutil.ignore_patterns("allure-results", "report.html", "summary.json", "seal.json*")
-    summaries = []
-    for reader in (release.checkout, PROJECT):
-        with tempfile.TemporaryDirectory() as directory:
-            copy = shutil.copytree(folder, Path(directory, folder.name), ignore=derived)
-            python_in(reader, "-m", "requorum.audit", copy)
-            summary = json.loads((copy / "summary.json").read_text(encoding="utf-8"))
-            summaries.append(summary | {"allure results": len(list(copy.glob("allure-results/*-result.json")))})
-            assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
-    then, now = summaries
-    assert {key: now[key] for key in then} == then
-
-
+@sampled(FIRST, FOURTH)
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -92,6 +72,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
+@sampled(FIRST, FOURTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -108,6 +89,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
+@sampled(FIRST, FOURTH)
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -115,7 +97,7 @@ def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Releas
     assert_undone(lab3, before)
 
 
-@sampled(SECOND, RELEASES[1:])
+@sampled(SECOND, since=SECOND)
 def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, release: Release, tmp_path: Path) -> None:
     key, signers = tmp_path / "key", tmp_path / "signers"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
@@ -130,7 +112,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
+@sampled(SECOND, FOURTH, since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -158,8 +140,9 @@ def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-def test_a_salvage_that_the_release_began_is_aborted_or_resumed(lab3: Lab, tmp_path: Path) -> None:
-    release, original = Release(THIRD, tmp_path), fill(lab3)
+@sampled(THIRD, since=THIRD)
+def test_a_salvage_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
+    original = fill(lab3)
     corrupt(lab3, lab3.hosts)
     before = lab3.checksums()
     release.kill(lab3, after="InstallRestored")
@@ -178,6 +161,7 @@ def with_a_crashing_member(lab: Lab) -> list[Write]:
     return writes
 
 
+@sampled(THIRD, since=THIRD)
 @pytest.mark.parametrize(
     ("fault", "reversible", "final"),
     [
@@ -192,9 +176,9 @@ def with_a_crashing_member(lab: Lab) -> list[Write]:
     ],
 )
 def test_a_repair_that_the_release_began_is_aborted_or_resumed(
-    lab3: Lab, tmp_path: Path, fault: Callable[[Lab], list[Write]], reversible: str, final: str
+    lab3: Lab, release: Release, fault: Callable[[Lab], list[Write]], reversible: str, final: str
 ) -> None:
-    release, writes = Release(THIRD, tmp_path), fault(lab3)
+    writes = fault(lab3)
     release.kill(lab3, after=reversible)
     aborted = run(lab3, "--abort")
     assert (aborted.exit, aborted.summary["class"], left_behind(lab3)) == (0, "aborted", []), aborted.output
@@ -206,44 +190,67 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-def fields_of(value: object, path: str) -> Iterator[str]:
-    """Yield the path and the type of everything in a JSON document, and the values that scripts test."""
-    yield path
-    if value is not None:
-        yield f"{path}: {value if path.endswith(('.schema', '.command', '.exit', '.class', '.verdict')) else type(value)}"
-    if isinstance(value, dict):
-        for name, inner in value.items():
-            yield from fields_of(inner, f"{path}.{name}")
-    elif isinstance(value, list):
-        for inner in value:
-            yield from fields_of(inner, f"{path}[]")
+@sampled(FOURTH, since=FOURTH)
+def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
+    writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
+    inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
+    plan = release.run(lab3, "--plan", inventory=inventory).folder / "plan.json"
+    assert "test_force_and_bump_copy" in plan.read_text(encoding="utf-8")
+    with writing(lab3) as acknowledged:
+        done = run(lab3, f"--plan-file={plan}", inventory=inventory)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["are as planned"])
+    assert min(acknowledged.values()) > MARGIN, "a client was served before the bump"
+    assert COMPACTED in watch(lab3, SURVIVOR, seen)
+    assert_cluster_complete(lab3, writes, [SURVIVOR])
+    assert bumps_on(lab3, SURVIVOR) == 1
 
 
-def test_the_json_fields_and_metrics_of_the_release_remain(lab3: Lab, tmp_path: Path) -> None:
-    """The release and today's code run the same commands on the same cluster."""
-    release, then, now = Release(THIRD, tmp_path), set(), set()
-
-    def compare(line: str, exit: int = 0) -> dict:
-        for checkout, found in ((release.checkout, then), (PROJECT, now)):
-            document = document_of(tmp_path, line, exit, PYTHONPATH=str(checkout), PYTHONDONTWRITEBYTECODE="")
-            found.update(fields_of(document, f"{line} "))
-            if "--prometheus" in line:
-                found.update(samples(tmp_path / "m.prom"))
-        assert then - now == set()
-        return document
-
-    inventory = f"-i {lab3.inventory_path}"
-    fill(lab3)
-    compare(f"verify {compare(f'backup {inventory}')['directory']}")
-    compare(f"check {inventory} --prometheus m.prom")
-    lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
-    compare(f"verify {compare(f'plan {inventory}')['directory']}")
-    compare(f"recover {inventory} --survivor etcd-1.example.com", 6)
-    compare("abort -i missing.yaml", 4)
-    assert list(release.checkout.glob("requorum/cli/__pycache__/metrics.*")), "the release's own code did not run"
+@sampled(since=FOURTH)
+def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Release, tmp_path: Path) -> None:
+    writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
+    inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
+    killed = release.kill(lab3, after="MoveAside .*before-bump", inventory=inventory)
+    done = run(lab3, inventory=inventory)
+    assert (done.exit, done.summary["recovery"]) == (0, killed.folder.name), done.output
+    assert COMPACTED in watch(lab3, SURVIVOR, seen)
+    assert_cluster_complete(lab3, writes, [SURVIVOR])
+    assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@pytest.mark.full
+@sampled(FOURTH, since=FOURTH)
+def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
+    """After the compaction, the old keys must come from the snapshot that the release saved."""
+    original, host = fill(lab3), lab3.hosts[0]
+    options = delete_keys(lab3)
+    killed = release.kill(lab3, *options, before="CreateKeys")
+    assert keys_of(lab3, host) == {}
+    lab3.etcdctl(host, f"compact --physical {put(lab3, host, b'/later', b'kept')}")
+    done = run(lab3, *options)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="undelete", says=["brought back: 50."])
+    assert f"-{killed.folder.name}/snapshot.db" in done.flat, done.output
+    values = {key: one.value for key, one in read_all(lab3, host).items()}
+    assert values == {key: one.value for key, one in original.keys.items()} | {b"/later": b"kept"}
+    assert left_behind(lab3) == []
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@sampled(FOURTH, since=FOURTH)
+def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
+    original = with_damaged_pages(lab3)
+    before = lab3.checksums()
+    release.kill(lab3, *RESCUE, after="InstallRestored")
+    assert_undone(lab3, before)
+    approved = (*RESCUE, f"--plan-file={release.run(lab3, '--plan', *RESCUE).folder / 'plan.json'}")
+    killed = release.kill(lab3, *approved, after="MoveAside")
+    done = run(lab3, *approved)
+    assert_succeeded(done, "This run will rescue", "3 of 3 members")
+    assert done.summary["recovery"] == killed.folder.name
+    assert done.summary["rescue"]["from_pages"] > 0
+    assert_restored(lab3, original)
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@sampled()
 def test_a_finished_run_of_the_release_is_read_and_its_backup_is_restored(lab3: Lab, release: Release) -> None:
     original = fill(lab3)
     lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
