@@ -17,6 +17,7 @@ from requorum.facts.host import MissingFactError
 from requorum.facts.shell import is_begun
 from requorum.parsing import utf8
 from requorum.parsing.file_secrets import redact_env_file
+from requorum.parsing.unit_state import read_file_state
 from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf
 from requorum.remote.recording import filtered, omitted
@@ -69,7 +70,7 @@ _PREFIX_CANDIDATES = (
 _READ = f"""#: read Flannel
 [ -e {PATH} ] || exit 0
 echo '{_NOTES}'
-systemctl show {UNIT} -p ActiveState -p UnitFileState -p Job
+systemctl show {UNIT} -p LoadState -p ActiveState -p UnitFileState -p Job
 command -v curl >/dev/null || echo 'missing=curl'
 [ ! -e {RESTART_PENDING} ] || echo 'owes=yes'
 ! {is_begun(RESTART_PENDING)} || echo 'began=yes'
@@ -212,7 +213,7 @@ def parse(output: str) -> Flannel | None:
     notes, conf, original, saved = parts
     pairs = [line.partition("=")[::2] for line in notes.splitlines()]
     values = dict(pairs)
-    active, enabled = values.get("ActiveState", ""), values.get("UnitFileState", "")
+    active, enabled = values.get("ActiveState", ""), read_file_state(values)
     queued = values.get("Job", "0") not in ("", "0")
     try:
         config = flanneld_conf.parse(utf8.verified_text(conf, values.get("sum", ""), PATH))

@@ -247,6 +247,14 @@ def test_unreadable_config_is_ignored_if_flannel_is_unused() -> None:
         flannel_facts.parse(broken.replace("sum=", "owes=yes\nsum="))
 
 
+@pytest.mark.parametrize(("load", "is_used"), [("masked", False), ("loaded", True)])
+def test_masked_flanneld_is_not_in_use_on_systemd_219(load: str, is_used: bool) -> None:
+    shown = printed(text(0), notes=f"LoadState={load}\n").replace("=active", "=inactive").replace("=enabled", "=bad")
+    found = flannel_facts.parse(shown)
+    assert found is not None
+    assert found.in_use is is_used
+
+
 def test_docker_waiting_for_flanneld_is_detected(tmp_path: Path) -> None:
     [report] = [line for line in flannel_facts.COMMAND.splitlines() if "docker=waits" in line]
     [query] = [line for line in flannel_facts.COMMAND.splitlines() if line.startswith("docker=$(")]
