@@ -45,8 +45,6 @@ ExecStart=/usr/bin/flanneld-start $FLANNEL_OPTIONS
 # Write Docker's start options. The real package has a script for this.
 ExecStartPost=/bin/sed -n "s/^FLANNEL_SUBNET=/DOCKER_NETWORK_OPTIONS=--bip=/w /run/flannel/docker" /run/flannel/subnet.env
 {post}Restart=on-failure
-# The real flanneld keeps retrying. The fake exits and is restarted.
-RestartSec=5s
 
 [Install]
 WantedBy=multi-user.target

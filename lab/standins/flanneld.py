@@ -4,13 +4,12 @@
 It reproduces this behaviour of flannel 0.7, which OpenShift 3.11 uses:
 - flags take one dash or two, and the endpoints are tried in order;
 - the given certificates must exist, and etcd's certificate is verified against the CA;
-- the network configuration is read from PREFIX/config by a quorum read;
+- the network configuration is read from PREFIX/config by a quorum read. Until that succeeds, the process stays alive,
+  is not ready, and tries again every second;
 - the lease is PREFIX/subnets/<a.b.c.0-24> with a TTL of 24 hours. The host with its PublicIP reuses it, and renews it a
-  margin before it expires;
+  margin before it expires. A failed renewal is repeated after a minute;
+- the lease is watched. If it is deleted or expires, the running process leases a subnet again, usually another one;
 - the subnet file is written before systemd is notified of readiness.
-
-Without the network configuration it never becomes ready. The real flanneld retries until systemd's start timeout; this
-one tries each endpoint once and exits.
 """
 
 from __future__ import annotations
@@ -18,6 +17,7 @@ from __future__ import annotations
 import fcntl
 import http.client
 import ipaddress
+import itertools
 import json
 import os
 import random
@@ -26,13 +26,12 @@ import ssl
 import struct
 import sys
 import time
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
 TTL_SECONDS = 24 * 60 * 60
-TIMEOUT_SECONDS, RETRY_SECONDS = 5, 5
+TIMEOUT_SECONDS, RETRY_SECONDS, RENEWAL_RETRY_SECONDS = 5, 1, 60
 DEFAULTS = {
     "etcd-endpoints": "http://127.0.0.1:4001,http://127.0.0.1:2379",
     "etcd-prefix": "/coreos.com/network",
@@ -43,8 +42,8 @@ DEFAULTS = {
     "subnet-file": "/run/flannel/subnet.env",
     "subnet-lease-renew-margin": "60",
 }
-NOT_FOUND, EXISTS = 100, 105
-"""etcd's errorCode for a missing key, and for one that already exists."""
+NOT_FOUND = 100
+"""etcd's errorCode for a missing key."""
 
 
 class EtcdError(Exception):
@@ -69,17 +68,20 @@ class EtcdV2:
         if options["etcd-certfile"]:
             self._tls.load_cert_chain(options["etcd-certfile"], options["etcd-keyfile"])
 
-    def request(self, method: str, key: str, **form: str) -> dict[str, Any]:
-        """Send a request to the first endpoint that responds. Raises RefusedError or EtcdError."""
+    def request(self, method: str, key: str, deadline: float = 0, /, **form: str) -> dict[str, Any]:
+        """Send a request to the first endpoint that responds, and return the reply. Raises RefusedError or EtcdError.
+
+        A watch passes the `deadline`, on the monotonic clock, until which it waits for an event.
+        """
         errors = []
         for url in self.urls:
             try:
-                return self._request_from(url, method, key, form)
+                return self._request_from(url, method, key, deadline, form)
             except (OSError, http.client.HTTPException, ValueError) as error:
                 errors.append(f"{url}: {error}")
         raise EtcdError("; ".join(errors))
 
-    def _request_from(self, url: str, method: str, key: str, form: dict[str, str]) -> dict[str, Any]:
+    def _request_from(self, url: str, method: str, key: str, deadline: float, form: dict[str, str]) -> dict[str, Any]:
         place = urlsplit(url)
         where, port = place.hostname or "", place.port or 2379
         connection = (
@@ -87,20 +89,19 @@ class EtcdV2:
             if place.scheme == "https"
             else http.client.HTTPConnection(where, port, timeout=TIMEOUT_SECONDS)
         )
-        path = f"/v2/keys{quote(key)}" + ("?quorum=true" if method == "GET" else "")
         try:
-            headers = {"Content-Type": "application/x-www-form-urlencoded"}
-            connection.request(method, path, urlencode(form) if form else None, headers)
+            connection.request(method, f"/v2/keys{quote(key)}?{urlencode(form)}")
+            connection.sock.settimeout(max(deadline - time.monotonic(), 0.01) if deadline else TIMEOUT_SECONDS)
             answer = connection.getresponse()
             text = answer.read().decode(errors="replace")
         finally:
             connection.close()
         reply = json.loads(text) if text.startswith("{") else {}
-        if answer.status in (200, 201):
-            return dict(reply["node"])
-        if "errorCode" not in reply or reply["errorCode"] >= 300:  # no v2 API, or a member without a leader
+        if "node" in reply:
+            return reply
+        if "errorCode" not in reply or answer.status >= 500:  # no v2 API, a watch that ended, or no leader
             raise ValueError(f"{answer.status} {text.strip()}")
-        raise RefusedError(int(reply["errorCode"]), f"{reply.get('message')} ({reply.get('cause')})")
+        raise RefusedError(int(reply["errorCode"]), f"{reply['errorCode']}: {reply['message']} ({reply.get('cause')})")
 
 
 def options_from(words: list[str]) -> dict[str, str]:
@@ -128,47 +129,62 @@ def address_of(iface: str) -> str:
 class Lease:
     """This host's subnet lease."""
 
-    def __init__(self, etcd: EtcdV2, prefix: str, public: str) -> None:
+    def __init__(self, etcd: EtcdV2, prefix: str, public: str, config: dict[str, Any]) -> None:
         """Reuse this host's lease, or acquire a free subnet. Raises EtcdError or RefusedError."""
-        self._etcd, self._public = etcd, public
-        self._directory = f"{prefix}/subnets"
-        self.config: dict[str, Any] = json.loads(etcd.request("GET", f"{prefix}/config")["value"])
-        self.network = ipaddress.IPv4Network(self.config["Network"])
-        own = self._own()
-        for subnet in (*own, *self._free()):
-            try:
-                self._put(subnet, prevExist="true" if subnet in own else "false")
-            except RefusedError as refused:
-                if refused.code not in (EXISTS, NOT_FOUND):
-                    raise
-                continue  # another host took it first, or it has just expired
-            self.subnet = subnet
-            return
-        raise EtcdError("out of subnets")
+        self._etcd, self._directory = etcd, f"{prefix}/subnets"
+        self._value = json.dumps({"PublicIP": public, "BackendType": config.get("Backend", {}).get("Type", "udp")})
+        self.network = ipaddress.IPv4Network(config["Network"])
+        holders = self._read_holders()
+        own = [subnet for subnet, address in holders.items() if address == public]
+        subnets = itertools.islice(self.network.subnets(new_prefix=int(config.get("SubnetLen") or 24)), 1, None)
+        choices = own[:1] or list(itertools.islice((one for one in subnets if one not in holders), 100))
+        if not choices:
+            raise EtcdError("out of subnets")
+        self.subnet = random.choice(choices)
+        self._key = f"{self._directory}/{self.subnet.network_address}-{self.subnet.prefixlen}"
+        self._put(**({} if own else {"prevExist": "false"}))
 
-    def _own(self) -> list[ipaddress.IPv4Network]:
+    def _read_holders(self) -> dict[ipaddress.IPv4Network, str]:
         try:
-            nodes = self._etcd.request("GET", self._directory).get("nodes") or []
-        except RefusedError:
-            return []
-        mine = [node for node in nodes if json.loads(node["value"])["PublicIP"] == self._public]
-        return [ipaddress.IPv4Network(node["key"].rpartition("/")[2].replace("-", "/")) for node in mine]
+            nodes = self._etcd.request("GET", self._directory, quorum="true")["node"].get("nodes", [])
+        except RefusedError as refused:
+            if refused.code != NOT_FOUND:
+                raise
+            return {}
+        names = {node["key"].rpartition("/")[2]: json.loads(node["value"])["PublicIP"] for node in nodes}
+        return {ipaddress.IPv4Network(name.replace("-", "/")): address for name, address in names.items()}
 
-    def _free(self) -> Iterator[ipaddress.IPv4Network]:
-        length = int(self.config.get("SubnetLen") or 24)
-        count = 2 ** (length - self.network.prefixlen)
-        for number in random.sample(range(1, count), min(100, count - 1)):
-            first = self.network.network_address + number * 2 ** (32 - length)
-            yield ipaddress.IPv4Network((first, length))
+    def _put(self, **more: str) -> None:
+        reply = self._etcd.request("PUT", self._key, value=self._value, ttl=str(TTL_SECONDS), **more)
+        self._next_index = reply["node"]["modifiedIndex"] + 1
 
-    def _put(self, subnet: ipaddress.IPv4Network, **more: str) -> None:
-        key = f"{self._directory}/{subnet.network_address}-{subnet.prefixlen}"
-        value = json.dumps({"PublicIP": self._public})
-        self._etcd.request("PUT", key, value=value, ttl=str(TTL_SECONDS), **more)
+    def keep(self, interval: float) -> None:
+        """Renew the lease every `interval` seconds. Return when it has been deleted or has expired."""
+        due = time.monotonic() + interval
+        while True:
+            if time.monotonic() < due:
+                if self._is_revoked_before(due):
+                    return
+                continue
+            try:
+                self._put()
+                due = time.monotonic() + interval
+            except (EtcdError, RefusedError) as error:
+                log(f"Error renewing lease (trying again in 1 min): {error}")
+                due = time.monotonic() + RENEWAL_RETRY_SECONDS
 
-    def renew(self) -> None:
-        """Reset the lease's TTL. Raises EtcdError or RefusedError."""
-        self._put(self.subnet)
+    def _is_revoked_before(self, deadline: float) -> bool:
+        """Wait for the lease's next event. Like flannel, it ignores the deletion of a directory above the lease."""
+        try:
+            event = self._etcd.request("GET", self._key, deadline, wait="true", waitIndex=str(self._next_index))
+        except RefusedError:  # etcd's history no longer has that index
+            self._next_index = 0
+            return False
+        except EtcdError:
+            time.sleep(RETRY_SECONDS)
+            return False
+        self._next_index = event["node"]["modifiedIndex"] + 1
+        return event["node"]["key"] == self._key and event["action"] in ("delete", "expire")
 
     def text(self) -> str:
         """Return the text of the subnet file."""
@@ -186,31 +202,47 @@ def notify_systemd(words: str) -> None:
             sock.send(words.encode())
 
 
+def log(message: str) -> None:
+    """Write a line to the service log."""
+    print(message, file=sys.stderr, flush=True)
+
+
+def acquire(etcd: EtcdV2, prefix: str, public: str) -> Lease:
+    """Return this host's lease. This tries again until it succeeds."""
+    while True:
+        step = "retrieve network config"
+        try:
+            config = json.loads(etcd.request("GET", f"{prefix}/config", quorum="true")["node"]["value"])
+            step = "register network"
+            return Lease(etcd, prefix, public, config)
+        except (EtcdError, RefusedError, ValueError) as error:
+            log(f"failed to {step}: {error}")
+            time.sleep(RETRY_SECONDS)
+
+
 def main(words: list[str]) -> int:
-    """Acquire a lease, notify systemd and renew forever. Return 1 if the configuration or the lease is unavailable."""
+    """Keep a lease forever. Return 2 for an unknown flag, and 1 for a missing certificate or interface."""
     try:
         options = options_from(words)
-        etcd = EtcdV2(options)
-        lease = Lease(etcd, options["etcd-prefix"], address_of(options["iface"]))
-    except (EtcdError, RefusedError, OSError, ValueError) as error:
-        print(f"E1125 main.go] Couldn't fetch network config: {error}", file=sys.stderr)
+    except ValueError as error:
+        log(str(error))
+        return 2
+    try:
+        etcd, public = EtcdV2(options), address_of(options["iface"])
+    except OSError as error:
+        log(f"Failed to create SubnetManager: {error}")
         return 1
     file = Path(options["subnet-file"])
-    file.parent.mkdir(parents=True, exist_ok=True)
-    part = file.with_name(f"{file.name}.part")
-    part.write_text(lease.text(), encoding="ascii")
-    part.replace(file)
-    notify_systemd("READY=1")
-    print(f"I1125 manager.go] Lease acquired: {lease.subnet}", file=sys.stderr, flush=True)
-    pause: float = max(1, TTL_SECONDS - 60 * int(options["subnet-lease-renew-margin"]))
     while True:
-        time.sleep(pause)
-        try:
-            lease.renew()
-            pause = max(1, TTL_SECONDS - 60 * int(options["subnet-lease-renew-margin"]))
-        except (EtcdError, RefusedError) as error:
-            print(f"E1125 network.go] Error renewing lease: {error}", file=sys.stderr, flush=True)
-            pause = RETRY_SECONDS
+        lease = acquire(etcd, options["etcd-prefix"], public)
+        log(f"Lease acquired: {lease.subnet}")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        part = file.with_name(f".{file.name}")
+        part.write_text(lease.text(), encoding="ascii")
+        part.replace(file)
+        notify_systemd("READY=1")
+        lease.keep(max(1, TTL_SECONDS - 60 * int(options["subnet-lease-renew-margin"])))
+        log("Lease has been revoked")
 
 
 if __name__ == "__main__":

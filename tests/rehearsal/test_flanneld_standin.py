@@ -12,6 +12,7 @@ from lab.spec import Host
 
 Labs = Callable[..., Lab]
 SUBNET_FILE = "/run/flannel/subnet.env"
+NO_CONFIG = "failed to retrieve network config"
 LOG = f"journalctl -u {flannel.UNIT} -o cat --no-pager"
 
 
@@ -33,8 +34,8 @@ def lease_of(lab: Lab, host: Host) -> str:
 
 
 def run_flanneld(lab: Lab, host: Host, flags: str) -> Completed:
-    """Run a second flanneld with other flags, until it exits or is killed after 10 s."""
-    return lab.run(host, f"timeout 10 flanneld-start -subnet-file=/tmp/subnet.env {flags}", check=False)
+    """Run a second flanneld with other flags, until it exits or is killed after 5 s."""
+    return lab.run(host, f"timeout 5 flanneld-start -subnet-file=/tmp/subnet.env {flags}", check=False)
 
 
 def test_leases_a_subnet_and_reuses_it_after_restart(flannel3: Lab) -> None:
@@ -58,9 +59,21 @@ def test_is_not_ready_without_network_config(flannel3: Lab) -> None:
     flannel.v2(lab, host, "-X DELETE", f"{flannel.PREFIX}/config")
     lab.run(host, f"systemctl restart --no-block {flannel.UNIT}")
     wait.until(lambda: "Key not found" in lab.run(host, LOG).stdout, "flanneld logs the missing network", 20)
-    assert unit_properties(lab, host, "ActiveState") != ["active"]
+    assert unit_properties(lab, host, "ActiveState") == ["activating"]
+    waiting = unit_properties(lab, host, "MainPID")
     flannel.write_network(lab)
     flannel.wait_ready(lab, [host], within=20)
+    assert unit_properties(lab, host, "MainPID") == waiting
+
+
+@pytest.mark.full
+def test_replaces_a_deleted_lease_without_a_restart(flannel3: Lab) -> None:
+    lab, host = flannel3, flannel3.hosts[0]
+    running = unit_properties(lab, host, "MainPID")
+    flannel.v2(lab, host, "-X DELETE", f"{flannel.PREFIX}/subnets/{lease_of(lab, host)}")
+    wait.until(lambda: flannel.leases(lab, host).get(lease_of(lab, host)) == host.address, "it has a lease again", 20)
+    assert "Lease has been revoked" in lab.run(host, LOG).stdout
+    assert unit_properties(lab, host, "MainPID") == running
 
 
 @pytest.mark.full
@@ -75,16 +88,19 @@ def test_tries_endpoints_in_order_and_needs_certificates(flannel3: Lab) -> None:
     assert fallback.returncode == 124, fallback.stderr
     assert "Lease acquired" in fallback.stderr
     no_endpoint = run_flanneld(lab, host, f"{prefix} {client_tls} -etcd-endpoints={closed}")
-    assert (no_endpoint.returncode, "Couldn't fetch network config" in no_endpoint.stderr) == (1, True), (
-        no_endpoint.stderr
-    )
     no_certificate = run_flanneld(lab, host, f"{prefix} {tls} -etcd-endpoints={other.client_url}")
-    assert no_certificate.returncode == 1, no_certificate.stderr
+    for retrying in (no_endpoint, no_certificate):
+        assert retrying.returncode == 124, retrying.stderr
+        assert retrying.stderr.count(NO_CONFIG) > 1
     no_ca = run_flanneld(lab, host, f"{prefix} -etcd-endpoints={other.client_url}")
-    assert "CERTIFICATE_VERIFY_FAILED" in no_ca.stderr
+    assert NO_CONFIG in no_ca.stderr
+    assert "certificate" in no_ca.stderr
     missing_ca_file = run_flanneld(lab, host, f"{prefix} --etcd-cafile=/nowhere -etcd-endpoints={other.client_url}")
-    assert "No such file or directory" in missing_ca_file.stderr
-    assert "flag provided but not defined: -nonsense" in run_flanneld(lab, host, "-nonsense").stderr
+    assert missing_ca_file.returncode == 1
+    assert "no such file or directory" in missing_ca_file.stderr.lower()
+    unknown_flag = run_flanneld(lab, host, "-nonsense")
+    assert unknown_flag.returncode == 2
+    assert "flag provided but not defined: -nonsense" in unknown_flag.stderr
 
 
 @pytest.mark.full
@@ -98,11 +114,11 @@ def test_survives_quorum_loss_and_renews_its_lease(flannel3: Lab) -> None:
     wait.until(lambda: "Error renewing lease" in lab.run(host, LOG).stdout, "flanneld cannot renew its lease", 30)
     assert unit_properties(lab, host, "ActiveState") == ["active"]
     lab.run(third, f"systemctl restart --no-block {flannel.UNIT}")
-    wait.until(lambda: "Couldn't fetch network config" in lab.run(third, LOG).stdout, "the start fails", 60)
-    assert unit_properties(lab, third, "ActiveState") != ["active"]
+    wait.until(lambda: NO_CONFIG in lab.run(third, LOG).stdout, "flanneld cannot read its network", 60)
+    assert unit_properties(lab, third, "ActiveState") == ["activating"]
     for one in (second, third):
         lab.run(one, "systemctl start etcd")
     flannel.wait_ready(lab)
     key = f"{flannel.PREFIX}/subnets/{lease_of(lab, host)}"
     before = flannel.v2(lab, host, "", key)["node"]["modifiedIndex"]
-    wait.until(lambda: flannel.v2(lab, host, "", key)["node"]["modifiedIndex"] > before, "the lease is renewed", 20)
+    wait.until(lambda: flannel.v2(lab, host, "", key)["node"]["modifiedIndex"] > before, "the lease is renewed", 80)
