@@ -52,14 +52,18 @@ optional() {  # REASONS WHAT COMMAND...: run a command; if it fails, add the rea
   shift 2
   "$@" 2> "$part/stderr" && { rm -f "$part/stderr"; return 0; }
   if grep -qsiE 'no space left|quota exceeded' "$part/stderr" "$scratch/log" ||
-    ! echo "$what: $(tail -n 6 "$part/stderr" | cut -c 1-400)" >> "$part/$reasons"; then
+    ! echo "$what: $(grep -vE '^([[:space:]]|goroutine |\\[signal )' "$part/stderr" |
+      tail -n 6 | cut -c 1-400)" >> "$part/$reasons"; then
     echo "$what:" >&2; cat "$part/stderr" >&2; drop; exit 1
   fi
   rm -f "$part/stderr"
   return 1
 }
 """
-"""Defines the shell function `optional`, for a part that the backup can do without. Needs `$part`, `$scratch` and `drop`."""
+"""Defines the shell function `optional`, for a part that the backup can do without. Needs `$part`, `$scratch` and `drop`.
+
+The reason is shown to the operator, so it leaves out Go's stack trace.
+"""
 
 _CRASHED = """grep -qsE 'panic|"level":"fatal"| C \\|' "$scratch/log\""""
 
@@ -74,9 +78,13 @@ uses_snapshot() {
 _ETCDCTL_BACKUP = """
 etcdctl_backup() {
   local output
-  output=$(ETCDCTL_API=2 "$(tool etcdctl)" backup --data-dir="$scratch/data" --backup-dir="$part/data" 2>&1) && return 0
-  grep -iE -m 3 'fatal|panic|fail|error|no space' <<< "$output" >&2 || head -n 3 <<< "$output" >&2
-  return 1
+  output=$(ETCDCTL_API=2 "$(tool etcdctl)" backup --data-dir="$scratch/data" --backup-dir="$part/data" 2>&1) || {
+    grep -iE -m 3 'fatal|panic|fail|error|no space' <<< "$output" >&2 || head -n 3 <<< "$output" >&2
+    return 1
+  }
+  # etcdctl 3.2 writes no database, and etcd does not start on a Raft snapshot without one.
+  [ -e "$part/data/member/snap/db" ] || ! compgen -G "$part/data/member/snap/*.snap" > /dev/null ||
+    mv "$scratch/data/member/snap/db" "$part/data/member/snap/db"
 }
 """
 

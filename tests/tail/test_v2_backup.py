@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from lab import binaries
 from requorum.etcd.storage import v2_keys
 from requorum.facts.state.v2_api import V2
 from requorum.operations.backup import BackupPaths, back_up_v2
@@ -45,7 +46,8 @@ def write_data(etcd: Etcd, data: Path, v2_writes: int, flags: tuple[str, ...]) -
 def test_the_backup_has_every_committed_key(
     etcds: list[Etcd], tmp_path: Path, v2_writes: int, uncommitted: int, flags: tuple[str, ...]
 ) -> None:
-    for etcd in etcds:
+    oldest = Etcd(Path(binaries.directory("3.2")))  # Its etcdctl writes no database.
+    for etcd in (*(one for one in etcds if one.version != oldest.version), oldest):
         host, data = LocalHost(etcd), tmp_path / etcd.version / "data"
         write_data(etcd, data, v2_writes, flags)
         commit_below(data, read(host, facts_of(data)).last_keepable_index - uncommitted + 1)
