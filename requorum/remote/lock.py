@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass
+from posixpath import dirname
 
 PATH = "/run/lock/requorum.lock"
 HOURS = 12
@@ -122,6 +123,7 @@ def claim_again(owner: Owner, still_active: str) -> str:
 def _claim_script(owner: Owner, condition: str) -> str:
     quote = shlex.quote
     return f"""{_IS_RUNNING}
+[ -d {dirname(PATH)} ] || mkdir -m 0755 {dirname(PATH)}
 exec 8>>{PATH} || exit
 flock -w {WAIT_SECONDS} 8 || {{ echo {BUSY}; exit 0; }}
 line=$(cat {PATH})

@@ -30,6 +30,14 @@ def lock_lost_error(host: str, found: str) -> RemoteError:
     return RemoteError(host, expected="this run to hold the host lock", found=found, advice=advice)
 
 
+def lock_failed_error(host: str, errors: str) -> RemoteError:
+    """Return the error for a claim of the host lock that ended without a reply."""
+    advice = f"Check that root can create and write to {wire.LOCK}, then repeat the command."
+    if not errors:
+        errors, advice = "no reply", "Repeat the command."
+    return RemoteError(host, expected="to take the host lock", found=errors, advice=advice)
+
+
 def busy_error(host: str) -> RemoteError:
     """Return the error for a change, of any run, that keeps the lock file locked for too long."""
     found = f"another change still running on this host after {wire.LOCK_SECONDS} s"

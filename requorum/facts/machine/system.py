@@ -244,6 +244,7 @@ done
 for file in /etc/origin/master/master-config.yaml /etc/sysconfig/flanneld /etc/kubernetes/manifests/kube-apiserver.yaml; do
   [ ! -e $file ] || config_places+=("${file%/*}")  # of etcd's clients
 done
+[[ ! -e /run/lock && ! -L /run/lock ]] || config_places+=(/run/lock)  # otherwise the run creates it
 for place in "${config_places[@]}" $of_pods /etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup"; do
   [[ //$unwritable != *"//$place//"* ]] || continue
   # A dangling link in `member` is moved aside with it before anything is written there.

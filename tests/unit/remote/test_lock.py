@@ -27,13 +27,13 @@ BOB = Owner("bbb", "r2", "bob@home office", "2026-11-05T03:05:00Z")
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Move the lock file to the test's own directory."""
-    path = tmp_path / "requorum.lock"
+    path = tmp_path / "lock/requorum.lock"  # Its directory is missing, as on some hosts.
     monkeypatch.setattr(wire, "LOCK", str(path))
     return path
 
 
 def with_lock_path(script: str, path: Path) -> str:
-    return script.replace(hostlock.PATH, str(path))
+    return script.replace(str(Path(hostlock.PATH).parent), str(path.parent))
 
 
 def read_lock(remote: Remote, path: Path) -> HostLock:
@@ -61,6 +61,14 @@ def test_a_claimed_lock_identifies_its_run(sshd: Sshd, connect_to: Connect, path
     lock = read_lock(other, path)
     assert (lock.alive, lock.busy, lock.run) == (True, False, "r1")
     assert lock.description == "run r1 by ada@desk, since 2026-11-05T03:00:00Z"
+
+
+def test_a_lock_that_cannot_be_created_is_reported_with_its_cause(remote: Remote, path: Path) -> None:
+    path.parent.touch()
+    with pytest.raises(RemoteError) as raised:
+        take(remote, ADA, FREE, path)
+    assert "Not a directory" in raised.value.found
+    assert raised.value.advice.startswith(f"Check that root can create and write to {path}")
 
 
 def test_the_end_of_a_connection_frees_it(sshd: Sshd, connect_to: Connect, path: Path) -> None:
@@ -206,6 +214,7 @@ def test_a_run_that_lost_its_lock_runs_nothing_more(
 def test_a_running_change_is_detected(sshd: Sshd, connect_to: Connect, path: Path) -> None:
     """A change can outlive its killed run. Facts gathered in the meantime would go out of date."""
     other = connect_to(sshd.host())
+    path.parent.mkdir()
     path.touch()
     with subprocess.Popen(["flock", "--no-fork", str(path), "sleep", "60"]) as changing:
         assert becomes_true(lambda: read_lock(other, path).busy)
