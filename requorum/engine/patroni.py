@@ -21,7 +21,6 @@ from requorum.engine.run import Run
 from requorum.engine.survey import wal_cache
 from requorum.engine.survey.describe import has_restore_started
 from requorum.engine.survey.member_data import SEGMENTS, compute_expected_state, fetched_store
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.bump import Reason
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir
@@ -36,7 +35,7 @@ from requorum.facts.patroni import parse_states, search_command, states_command
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
-from requorum.remote import Remote, harmless
+from requorum.remote import Remote, UnexpectedOutputError, harmless
 
 STEPS_FILE = "test_patroni.py"
 TERM_MARGIN = 1_000_000

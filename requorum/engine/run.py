@@ -38,13 +38,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.surveyor import (
-    ClientHostSurveyor,
-    PendingRead,
-    Surveyor,
-    UnexpectedOutputError,
-    as_unreachable,
-)
+from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor, as_unreachable
 from requorum.etcd.bump import Bump
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -53,7 +47,7 @@ from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
-from requorum.remote import CommandEnded, LocalRunner, Remote
+from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import Lock, LockedError
 from requorum.remote.dialler import Dialler, Silence

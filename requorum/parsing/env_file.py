@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import lru_cache
 
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_assignment
 from requorum.parsing.shell_words import ShellCommand, ShellSyntaxError, commands, read_word
 from requorum.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
@@ -29,7 +30,7 @@ OLDEST_SYSTEMD, NEWEST_SYSTEMD = _QUOTES_CHANGED - 1, _COMMENTS_CHANGED
 """Versions that stand for the oldest and the newest syntax."""
 
 
-class EnvFileError(ValueError):
+class EnvFileError(FileContentError):
     """The file contains something that Requorum cannot read or write safely."""
 
 

@@ -7,9 +7,10 @@ from yaml.constructor import SafeConstructor
 
 from requorum.parsing import bounded_yaml
 from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, NO_YAML, locate_error, without_tabs
+from requorum.parsing.errors import FileContentError
 
 
-class ManifestError(ValueError):
+class ManifestError(FileContentError):
     """The manifest contains something that Requorum cannot read or edit safely."""
 
 

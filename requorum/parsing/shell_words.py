@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.words import Word, WordBuilder, line_at
 
 _BLANKS = re.compile(r"(?:[ \t]|\\\n)*(?:#[^\n]*)?")
@@ -15,7 +16,7 @@ _EXPANSION = re.compile(r"""\$(?:\([^()'"\n]*\)|\{[^{}'"\n]*\}|[\d@*#?$!-])|`[^`
 _NESTED = re.compile(r"\$(?:[({\[]|\\\n)|`")
 
 
-class ShellSyntaxError(ValueError):
+class ShellSyntaxError(FileContentError):
     """The text is not valid shell, or is too complex to read without running it."""
 
     def __init__(self, line: int, reason: str) -> None:

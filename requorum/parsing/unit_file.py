@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.words import Word, WordBuilder, line_at
 
 _BLANKS = " \t\r\n"
@@ -25,7 +26,7 @@ _COMMENTS_CHANGED = 240
 """From this version on, a backslash at the end of a comment has no effect."""
 
 
-class UnitFileError(ValueError):
+class UnitFileError(FileContentError):
     """The file contains something that Requorum cannot read safely."""
 
 

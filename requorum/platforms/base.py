@@ -19,11 +19,11 @@ from requorum.diagnosis.endpoints import (
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.clients import State
 from requorum.platforms.endpoint_list import remove_saved_original
 from requorum.problems import Problem
+from requorum.remote.answers import parse_answer
 
 Parsed = TypeVar("Parsed")
 
@@ -123,10 +123,4 @@ class ClientFixture(ABC, Generic[State]):
         self, name: str, script: str, parse: Callable[[str], Parsed], expected: str, advice: str, seconds: float = 30
     ) -> Parsed:
         """Run a script on a host and parse its output. Raises UnexpectedOutputError if either fails."""
-        result = self._run.remotes[name].run(script, seconds=seconds)
-        try:
-            if result.exit != 0:
-                raise ValueError(result.stderr.strip() or f"exit {result.exit}")
-            return parse(result.stdout)
-        except ValueError as error:
-            raise UnexpectedOutputError(name, expected=expected, found=str(error), advice=advice) from None
+        return parse_answer(name, self._run.remotes[name].run(script, seconds=seconds), parse, expected, advice)

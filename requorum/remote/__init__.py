@@ -1,5 +1,6 @@
 """Run commands over SSH or locally, with deadlines, strict host key checks and a journal record for each command."""
 
+from requorum.remote.answers import UnexpectedOutputError
 from requorum.remote.client import Remote
 from requorum.remote.errors import (
     ChangedHostKeyError,
@@ -34,6 +35,7 @@ __all__ = [
     "RemoteError",
     "Result",
     "SudoRefusedError",
+    "UnexpectedOutputError",
     "UnknownHostKeyError",
     "UnreachableError",
     "as_file",

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
@@ -35,7 +35,13 @@ from requorum.remote.etcd_login import VARIABLE, EtcdLogin
 from requorum.remote.local_connection import LocalConnection
 from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
-from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
+from requorum.remote.start_errors import (
+    busy_error,
+    explain_start_failure,
+    lock_failed_error,
+    lock_lost_error,
+    not_started,
+)
 from requorum.remote.sudo import Sudo
 from requorum.remote.temp_dir import is_temporary
 from requorum.remote.watch import Reports, is_watched
@@ -169,7 +175,7 @@ class Remote:
         errors = as_text(err.noise.replace(wire.sudo_prompt(mark), b"") + stderr.data)
         self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
         if not has_line:
-            raise not_started(self.name, f"no output: {errors.strip()}", "Repeat the command.")
+            raise lock_failed_error(self.name, errors.strip())
         previous, self._holder = self._holder, channel
         if previous is not None:
             previous.close()
@@ -275,7 +281,7 @@ class Remote:
         results = wire.frames(stdout.data, tuple(jobs), mark=mark, seconds=seconds)
         if sequential:
             results |= wire.split_sequence(results[""], sequential, mark=mark)
-        outputs = {key: results[key] for key in commands}
+        outputs = {key: replace(results[key], command=command) for key, command in commands.items()}
         for key, output in outputs.items():
             self._report(commands[key], output.exit, ended.seconds, output.stdout, output.stderr)
         return outputs
@@ -284,8 +290,8 @@ class Remote:
         try:
             found = self.run(command, seconds=seconds)
         except DeadlineError as error:
-            return Output(124, "", error.found)
-        return Output(found.exit, found.stdout, found.stderr, found.truncated, found.stdout_bytes)
+            return Output(124, "", error.found, command=command)
+        return Output(found.exit, found.stdout, found.stderr, found.truncated, found.stdout_bytes, command)
 
     def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0, stdin: bytes | None = None) -> str:
         """Write the script's output to a local file, and return its SHA-256. Give its expected `size` if it may be large.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 def as_text(data: bytes) -> str:
@@ -36,6 +36,8 @@ class Output:
     stderr: str
     truncated: bool = False
     stdout_bytes: bytes = b""
+    command: str = field(default="", compare=False, repr=False)
+    """The script as the caller gave it."""
 
 
 def as_file(result: Result | Output) -> str:

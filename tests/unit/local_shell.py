@@ -25,6 +25,8 @@ class Said:
     exit: int
     stdout: str
     stderr: str
+    truncated: bool = False
+    command: str = ""
 
 
 @dataclass

@@ -8,11 +8,10 @@ from pathlib import PurePosixPath
 
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
 from requorum.engine.survey.member_data import fetched_store
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.errors import DataError
 from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem
-from requorum.remote import harmless
+from requorum.remote import UnexpectedOutputError, harmless
 
 __all__ = ["check_copy_complete", "discard_advice", "has_database", "has_wal", "verified_revision"]
 

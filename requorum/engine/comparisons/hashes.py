@@ -17,7 +17,7 @@ from requorum.backups.key_store import with_bump_record
 from requorum.changes.backup import saved_hash
 from requorum.changes.snapshot_trial import checksum_query, hash_script, hashkv_query
 from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
+from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.backend import Db
 from requorum.facts.bump import ForcedCopy
 from requorum.facts.host import HostFacts
@@ -25,7 +25,7 @@ from requorum.facts.shell import CTL, PROBE
 from requorum.facts.state import key_pages
 from requorum.facts.state.api import Hash, checksum_command, hash_command, parse_hash
 from requorum.facts.state.key_pages import encode_bounds
-from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.result import Result
 from requorum.remote.watch import watch_read
 

@@ -16,14 +16,13 @@ from requorum.engine.comparisons.hashes import COMPACTED, page_bounds
 from requorum.engine.comparisons.keys import served_keys
 from requorum.engine.survey.authentication import is_auth_enabled
 from requorum.engine.survey.member_data import stored_digests
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
-from requorum.remote import Remote
+from requorum.remote import Remote, UnexpectedOutputError
 
 _KEYS_SHOWN = 5
 _NAME_BYTES = 120

@@ -18,11 +18,11 @@ from requorum import progress
 from requorum.backups.key_store import KeyValue, SnapshotStore
 from requorum.changes.backup import DIGEST
 from requorum.engine.comparisons.hashes import COMPACTED
-from requorum.engine.survey.surveyor import UnexpectedOutputError, unexpected_answer
+from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.facts.bump import ForcedCopy
 from requorum.facts.shell import CTL
 from requorum.facts.state import key_pages
-from requorum.remote import Remote
+from requorum.remote import Remote, UnexpectedOutputError
 
 KEYS_SHOWN = 10
 FUTURE = "future revision"

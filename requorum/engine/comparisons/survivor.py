@@ -26,7 +26,6 @@ from requorum.engine.comparisons.hashes import (
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.survey.member_data import fetched_store, predict_keys
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import ForcedCopy, aside_id, is_bumped, parse_forced_copy, revision_of
@@ -35,7 +34,7 @@ from requorum.facts.state.database import read_database
 from requorum.operations.bump import stage, staged_snap_dir
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
-from requorum.remote import RemoteError, harmless
+from requorum.remote import RemoteError, UnexpectedOutputError, harmless
 
 Result = TypeVar("Result")
 

@@ -19,12 +19,11 @@ from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.histories import have_common_record
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
 from requorum.facts.state.api import LEARNER_REFUSAL
 from requorum.problems import Problem
-from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 
 
 class Learner:

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from requorum.diagnosis.verdict.lineage import host_of
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts import marker
 from requorum.facts.state.api import Member
-from requorum.remote import RemoteError
+from requorum.remote import RemoteError, UnexpectedOutputError
 
 
 def dropped_voter(cluster: Cluster) -> tuple[Member, EtcdMember]:

@@ -24,13 +24,7 @@ from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.run import Run
 from requorum.engine.survey.member_data import fetched_store
-from requorum.engine.survey.surveyor import (
-    ReprovisionedError,
-    Surveyor,
-    UnexpectedOutputError,
-    as_unreachable,
-    foreign_urls,
-)
+from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, as_unreachable, foreign_urls
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -39,7 +33,7 @@ from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
 from requorum.inventory import EtcdHost
 from requorum.problems import Problem
-from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.connection import connect
 from requorum.remote.control_lock import LockedError
 from requorum.remote.dialler import BRIEF_SECONDS, Dialler

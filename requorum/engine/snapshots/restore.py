@@ -9,12 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.host import MissingFactError
 from requorum.facts.restore import has_restored_data, started_hosts
 from requorum.facts.shell import CTL
 from requorum.operations.etcd import aside_directory
-from requorum.remote import harmless
+from requorum.remote import UnexpectedOutputError, harmless
 
 Item = TypeVar("Item")
 

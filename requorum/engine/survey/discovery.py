@@ -12,8 +12,13 @@ from requorum.facts.deployment import config_files, discovery
 from requorum.facts.deployment.discovery_errors import UnreadFileError
 from requorum.facts.deployment.resolve import Deployment, interpret
 from requorum.remote import Remote, RemoteError
+from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
 
 Found = TypeVar("Found")
+
+_CHECK_SYSTEMD = (
+    f"{NOT_UNDERSTOOD}\nTo see whether systemd runs on the host and responds:\n  systemctl is-system-running"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,10 +48,4 @@ def discover(name: str, remote: Remote, unit: str = "", peers: Iterable[Project]
 
 def _read(name: str, remote: Remote, command: str, parse: Callable[[str], Found]) -> Found:
     output = remote.batch({"discovery": command})["discovery"]
-    try:
-        if output.exit != 0 or output.truncated:
-            raise ValueError(output.stderr.strip() or f"exit code {output.exit}")
-        return parse(output.stdout)
-    except ValueError as error:
-        advice = "Check that systemd runs on the host and responds:\n  systemctl is-system-running"
-        raise RemoteError(name, expected="the units that run etcd", found=str(error), advice=advice) from None
+    return parse_answer(name, output, parse, "the units that run etcd", _CHECK_SYSTEMD, RemoteError)

@@ -50,6 +50,7 @@ from requorum.facts.pki import ca, certificate_requests, certificates
 from requorum.facts.state import api as members
 from requorum.facts.state import crash, leader_loss, v2_api
 from requorum.facts.state.database import read_database
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.remote import (
@@ -61,6 +62,7 @@ from requorum.remote import (
     harmless,
 )
 from requorum.remote import lock as hostlock
+from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError, describe_read
 from requorum.remote.dialler import BRIEF_SECONDS
 from requorum.runtimes.registry import parse_unit
 
@@ -71,10 +73,6 @@ TIMEOUT_EXITS = (124, 137)
 
 SLOW_MACHINE_SECONDS = 60
 _RERUN = "Correct this on the host, then rerun this command."
-
-
-class UnexpectedOutputError(RemoteError):
-    """A host returned output that Requorum cannot interpret."""
 
 
 class ConfigMovedError(UnexpectedOutputError):
@@ -675,15 +673,15 @@ def _parse(
             raise ValueError("no complete output in time")
         return parse(output.stdout)
     except ValueError as error:
-        found = f"{error}" + (f"; {output.stderr.strip()}" if output.stderr.strip() else "")
-        advice = _RERUN
         if isinstance(error, marker.DamagedMarkerError):
-            advice = error.advice
+            found, advice = str(error), error.advice
         elif output.exit in TIMEOUT_EXITS:
-            found, advice = (
-                "no complete output in time",
-                "Check whether the host is overloaded, then rerun this command.",
-            )
+            found = describe_read(output, "no complete output in time")
+            advice = "Check whether the host is overloaded, then rerun this command."
+        elif isinstance(error, FileContentError):
+            found, advice = str(error), _RERUN
+        else:  # The parser's complaint about the output of a failed command would only name a symptom.
+            found, advice = describe_read(output, "a failed command" if output.exit else str(error)), NOT_UNDERSTOOD
         raise UnexpectedOutputError(
             name, expected=f"valid information about {fact}", found=found, advice=advice
         ) from None

@@ -16,6 +16,7 @@ from typing import NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from requorum.parsing.env_file import Dialect
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
 from requorum.parsing.words import PLAIN
@@ -28,7 +29,7 @@ URL_SETTINGS = ("listen-peer-urls", "listen-client-urls", "initial-advertise-pee
 """etcd reads these at every start. It ignores `initial-cluster` once it has data."""
 
 
-class ConfigError(ValueError):
+class ConfigError(FileContentError):
     """The settings contain something that Requorum cannot read or write safely."""
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from requorum.etcd.config.env_file import PATH
 from requorum.facts.containers import manifest
 from requorum.facts.containers.manifest import SAVED_MANIFEST, Manifest
+from requorum.parsing.errors import FileContentError
 
 _MAYBE_ETCD = r"""
 maybe_etcd_pod() {  # YAML or JSON: keys and values may be quoted, in braces, or on separate lines
@@ -131,4 +132,4 @@ def _decode(encoded: str, path: str) -> str:
         return content.decode()
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"{path}, line {line}: the text is not valid UTF-8") from None
+        raise FileContentError(f"{path}, line {line}: the text is not valid UTF-8") from None

@@ -21,6 +21,7 @@ from requorum.facts.containers.podman import QUADLET_FILES, ROOTLESS
 from requorum.facts.deployment import config_files
 from requorum.facts.deployment.config_files import PRINT_FILE, Files
 from requorum.facts.deployment.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
+from requorum.remote.answers import MUST
 from requorum.remote.recording import filtered, omitted
 
 UNIT_DIRECTORIES = (
@@ -137,7 +138,8 @@ drop_in() {
   fetch "$1"
 }
 id= fragment= loaded= properties=()
-shown=$(systemctl show --no-pager -p Id,Names,ActiveState,UnitFileState,Type,FragmentPath,DropInPaths -- "${names[@]}") || exit
+shown=$(must systemctl show --no-pager -p Id,Names,ActiveState,UnitFileState,Type,FragmentPath,DropInPaths -- "${names[@]}") ||
+  exit
 while IFS= read -r line; do
   case $line in
     Id=*) id=${line#*=};;
@@ -162,7 +164,7 @@ fi
 """
 """Looks for a manifest of kubeadm's etcd where operators usually move one. Other users' files are never suggested."""
 
-_COMMAND = f"""{FIND}{FIRST_ARGUMENT}{PRINT_FILE}
+_COMMAND = f"""{FIND}{FIRST_ARGUMENT}{PRINT_FILE}{MUST}
 shopt -s nullglob
 unset etcd_unit
 find_runtime

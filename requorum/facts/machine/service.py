@@ -30,6 +30,7 @@ from requorum.facts.machine.advisor import RuntimeAdvisor
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.parsing.secrets import redact_arguments
 from requorum.parsing.urls import HIDDEN
+from requorum.remote.answers import MUST
 from requorum.remote.recording import filtered
 
 NAME = SERVICE
@@ -48,13 +49,14 @@ _IDENTITY_VARIABLES = "NAME|DATA_DIR|WAL_DIR|INITIAL_[A-Z_]*|[A-Z_]*URLS|[A-Z_]*
 _FLAG = re.compile(r"--?(name|data-dir|wal-dir|initial-[a-z-]+|[a-z-]*urls|[a-z-]*file)(?:=| +)(\S*)")
 _PROPERTIES = (
     "LoadState,ActiveState,SubState,UnitFileState,MainPID,Result,"
-    "FragmentPath,DropInPaths,ExecStart,EnvironmentFiles,User,BindPaths"
+    "FragmentPath,DropInPaths,ExecStart,EnvironmentFiles,User"
 )
 _READ = (
     "#: detect what runs etcd and how it is started\n"
     + FIND
     + FORCE_SHELL
     + IS_RUNNING
+    + MUST
     + f"""
 find_runtime
 ours="{FORCE.replace(NAME, "$unit")} {FORCE_ENVIRONMENT}"
@@ -91,7 +93,9 @@ other_units() {{  # prints other etcd units that are active or enabled; one syst
   done < <(systemctl show "${{units[@]}}" --no-pager -p ActiveState -p UnitFileState)
 }}
 units() {{
-shown=$(systemctl show "$unit" --no-pager -p {_PROPERTIES}) || exit
+# systemd 219 has no BindPaths, and exits with 1 if it is asked for an unknown property.
+shown=$(systemctl show "$unit" --no-pager -p {_PROPERTIES},BindPaths) ||
+  shown=$(must systemctl show "$unit" --no-pager -p {_PROPERTIES}) || exit
 """
     + r"""
 printf '%s\n' "$shown"
@@ -318,8 +322,7 @@ def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]
             volumes=pod.manifest.volumes if pod else unit_volumes,
         )
     except KeyError as missing:
-        found = recorded(output)[:200]
-        raise ValueError(f"`systemctl show {runtime.unit}` did not print the property {missing}: {found!r}") from None
+        raise ValueError(f"`systemctl show {runtime.unit}` did not print the property {missing}") from None
 
 
 def _runtime(output: str) -> RuntimeFacts:

@@ -13,13 +13,13 @@ from requorum.diagnosis.preflight import certificates
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.platforms.ansible import edits
 from requorum.platforms.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record
 from requorum.platforms.ansible.groups import NotEditableError
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.reader import read
 from requorum.problems import Problem
+from requorum.remote import UnexpectedOutputError
 
 STATE_KEY = "ansible"
 """The key of the surveyed file in `Run.local_state`."""

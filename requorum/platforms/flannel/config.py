@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from requorum.parsing.env_file import Assignment, EnvFileError, edit, variables
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 
 PATH = "/etc/sysconfig/flanneld"
@@ -26,7 +27,7 @@ _WITHOUT_ETCD = "kube-subnet-mgr"
 _OVERRIDING_FLAGS = {"etcd-endpoints": _ENDPOINTS[0], "etcd-prefix": _PREFIX[0]}
 
 
-class FlanneldConfError(ValueError):
+class FlanneldConfError(FileContentError):
     """The file contains something that Requorum cannot read or edit safely."""
 
 

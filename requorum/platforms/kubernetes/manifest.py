@@ -7,6 +7,8 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
+from requorum.parsing.errors import FileContentError
+
 SERVERS = "--etcd-servers"
 
 _COMMENT = re.compile(r"(?:^|(?<=\s))#.*", re.MULTILINE)
@@ -14,7 +16,7 @@ _BEFORE_VALUE = r"""(?:=|["']?\s*(?:,|\n\s*-)\s*|[ \t]+(?=[^\s-]))["']?"""
 """What separates a flag from its value: `=`, the start of the next list item, or a space in a shell command."""
 
 
-class ManifestError(ValueError):
+class ManifestError(FileContentError):
     """A manifest contains something that Requorum cannot edit safely."""
 
 

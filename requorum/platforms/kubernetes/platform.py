@@ -9,7 +9,6 @@ from requorum.changes import Change
 from requorum.engine.platform import Platform
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
 from requorum.facts.host import HostFacts
@@ -17,7 +16,7 @@ from requorum.platforms.kubernetes.changes import StartComponents
 from requorum.platforms.kubernetes.components import API, manifest_path
 from requorum.platforms.kubernetes.facts import COMMAND, LISTED_COMMAND, ControlPlaneHost, parse
 from requorum.platforms.kubernetes.fixture import ControlPlane
-from requorum.remote import Output
+from requorum.remote import Output, UnexpectedOutputError
 
 _RESTART_WATCHERS = (
     "Requorum has restarted the control plane, but no other client of the API. On every other node, run:\n"

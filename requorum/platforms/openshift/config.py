@@ -24,6 +24,7 @@ from requorum.parsing.bounded_yaml import (
     locate_error,
     without_tabs,
 )
+from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
 
@@ -48,7 +49,7 @@ consistent.
 """
 
 
-class MasterConfigError(ValueError):
+class MasterConfigError(FileContentError):
     """master-config.yaml contains something that Requorum cannot read or edit safely."""
 
 

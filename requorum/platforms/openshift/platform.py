@@ -12,14 +12,14 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.platform import Platform
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import TIMEOUT_EXITS, UnexpectedOutputError
+from requorum.engine.survey.surveyor import TIMEOUT_EXITS
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
 from requorum.platforms.openshift import operations
 from requorum.platforms.openshift.facts import AGAIN, COMMAND, NOT_OPENSHIFT, Master, master_of, parse
 from requorum.platforms.openshift.fixture import NO_OC, Masters, uses_oc
-from requorum.remote import Output
+from requorum.remote import Output, UnexpectedOutputError
 
 
 @dataclass(frozen=True)

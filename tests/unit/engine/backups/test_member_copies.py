@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.engine.backups.member_copies import verified_revision
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_image
+from requorum.remote import UnexpectedOutputError
 from tests.unit.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
 

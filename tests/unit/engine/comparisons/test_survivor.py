@@ -17,11 +17,11 @@ from requorum.engine.comparisons.survivor import compare_with_backup
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.bump import parse_forced_copy
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.backup import BackupPaths
+from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import (
     data,
     emptied,

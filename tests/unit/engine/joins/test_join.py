@@ -13,8 +13,8 @@ from requorum.engine.comparisons.hashes import COMPACTED, CompactedError
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.joins.join import Learner
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.state.api import LIST_COMMAND, STATUS_COMMAND, Api, Hash, Status
+from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
 

@@ -13,12 +13,11 @@ from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.joins.rollback import dropped_voter, more_voters
 from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.marker import Marker
 from requorum.facts.state.api import Member, MemberList
-from requorum.remote import UnreachableError
+from requorum.remote import UnexpectedOutputError, UnreachableError
 from tests.unit.builders import (
     CLUSTER,
     data,

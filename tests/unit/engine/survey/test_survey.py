@@ -14,11 +14,11 @@ import pytest
 from requorum.changes.files import WriteFile
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError, foreign_urls
+from requorum.engine.survey.surveyor import Surveyor, foreign_urls
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import FactName, HostFacts, UnreachableHost
-from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError
+from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError, UnexpectedOutputError
 from requorum.remote.result import as_text
 from tests.unit.builders import (
     conf,

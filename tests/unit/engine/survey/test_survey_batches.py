@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError
+from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage import raft_snapshot
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
 from requorum.facts.machine import activity
@@ -21,7 +21,8 @@ from requorum.facts.network import peers
 from requorum.facts.state import crash, leader_loss
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
-from requorum.remote import Output
+from requorum.remote import Output, UnexpectedOutputError
+from requorum.remote.answers import NOT_UNDERSTOOD
 from tests.unit.builders import name
 from tests.unit.etcd.units import CONF, VENDOR, unit
 from tests.unit.etcd.wal_writer import Writer, read_entries
@@ -56,7 +57,7 @@ class Counted(LocalShell):
 
     def batch(self, commands: Mapping[FactName, str], **_: object) -> dict[FactName, Output]:
         self.calls.append(set(commands))
-        return {fact: self._output(fact) for fact in commands}
+        return {fact: replace(self._output(fact), command=command) for fact, command in commands.items()}
 
     def _output(self, fact: str) -> Output:
         """Return the recorded output with the local data path; empty if the fact was not recorded."""
@@ -231,3 +232,29 @@ def test_reading_a_host_later_is_no_clock_skew(monkeypatch: pytest.MonkeyPatch) 
     later = surveyor.one(name(0)).machine
     assert round(later.seconds_ahead_of(first)) == -60
     assert round(replace(later, clock=later.clock + 60).seconds_ahead_of(first)) == 0
+
+
+def error_of_unit(**answer: int | str) -> UnexpectedOutputError:
+    with pytest.raises(UnexpectedOutputError) as raised:
+        surveyed({name(0): Counted(said=printed("healthy") | {"unit": answer})})
+    return raised.value
+
+
+def test_a_failed_read_shows_its_command_exit_status_and_output() -> None:
+    error = error_of_unit(exit=1, stdout="Runtime=service etcd.service\nText=c2VjcmV0\n", stderr="No bus.\n")
+    assert error.found.splitlines() == [
+        "a failed command",
+        'Command: the script "detect what runs etcd and how it is started"',
+        "Exit status: 1",
+        "Output:",
+        "  Runtime=service etcd.service",
+        "  Text=[redacted]",
+        "Errors: No bus.",
+    ]
+
+
+def test_an_answer_that_is_not_understood_does_not_blame_the_host() -> None:
+    error = error_of_unit(exit=0, stdout="", stderr="")
+    assert "did not print the property 'LoadState'" in error.found
+    assert "Exit status: 0\nOutput: none" in error.found
+    assert error.advice == NOT_UNDERSTOOD
