@@ -21,6 +21,7 @@ from requorum.facts.containers.podman import QUADLET_FILES, ROOTLESS
 from requorum.facts.deployment import config_files
 from requorum.facts.deployment.config_files import PRINT_FILE, Files
 from requorum.facts.deployment.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
+from requorum.parsing.unit_state import read_file_state
 from requorum.remote.answers import MUST
 from requorum.remote.recording import filtered, omitted
 
@@ -138,8 +139,8 @@ drop_in() {
   fetch "$1"
 }
 id= fragment= loaded= properties=()
-shown=$(must systemctl show --no-pager -p Id,Names,ActiveState,UnitFileState,Type,FragmentPath,DropInPaths -- "${names[@]}") ||
-  exit
+shown=$(must systemctl show --no-pager -p Id,Names,LoadState,ActiveState,UnitFileState,Type,FragmentPath,DropInPaths \
+  -- "${names[@]}") || exit
 while IFS= read -r line; do
   case $line in
     Id=*) id=${line#*=};;
@@ -305,7 +306,7 @@ def _candidate(lines: list[tuple[str, str]]) -> Candidate:
         files=(values.get("fragment", ""), *files),
         aliases=tuple(values.get("Names", "").split()),
         active=values.get("ActiveState", "inactive"),
-        file_state=values.get("UnitFileState", ""),
+        file_state=read_file_state(values),
         type=values.get("Type", ""),
     )
 

@@ -29,6 +29,7 @@ from requorum.facts.deployment.runtime import (
 from requorum.facts.machine.advisor import RuntimeAdvisor
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.parsing.secrets import redact_arguments
+from requorum.parsing.unit_state import read_file_state
 from requorum.parsing.urls import HIDDEN
 from requorum.remote.answers import MUST
 from requorum.remote.recording import filtered
@@ -303,7 +304,7 @@ def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]
             load=values["LoadState"],
             active=values["ActiveState"],
             sub=values["SubState"],
-            file_state=values["UnitFileState"],
+            file_state=read_file_state(values),
             main_pid=int(values.get("MainPID", "0")),
             result=values.get("Result", ""),
             fragment=values["FragmentPath"],

@@ -45,8 +45,8 @@ class FakeSystemdHost:
     def link(self, path: str, target: str) -> None:
         self._file(path).symlink_to(target)
 
-    def state(self, unit: str, active: str, enabled: str, *, type_: str = "notify") -> None:
-        lines = f"Id={unit}", f"ActiveState={active}", f"UnitFileState={enabled}"
+    def state(self, unit: str, active: str, enabled: str, *, type_: str = "notify", load: str = "loaded") -> None:
+        lines = f"Id={unit}", f"LoadState={load}", f"ActiveState={active}", f"UnitFileState={enabled}"
         self._file(f"/fakes/{unit}").write_text("\n".join((*lines, f"Type={type_}\n")))
 
     def process(self, pid: int, group: str, *arguments: str, name: str = "etcd") -> None:

@@ -84,6 +84,14 @@ def test_masked_unit_is_read_from_the_file_that_the_mask_hides(host: FakeSystemd
     assert set(found_on(host).source.paths) == {DEFAULT, VENDOR, f"{SYSTEM}/etcd.service.d/a.conf"}
 
 
+def test_failed_unit_that_is_masked_is_not_chosen_on_systemd_219(host: FakeSystemdHost) -> None:
+    host.write({VENDOR: DEBIAN, DEFAULT: variables(), f"{SYSTEM}/kv.service": DEBIAN})
+    host.link(OWN, "/dev/null")
+    host.state("etcd.service", "failed", "bad", load="masked")
+    host.state("kv.service", "failed", "enabled")
+    assert found_on(host).unit == "kv.service"
+
+
 def test_drop_ins_apply_by_name_and_etc_hides_the_same_name_elsewhere(host: FakeSystemdHost) -> None:
     def named(name: str) -> str:
         return f"[Service]\nEnvironment=ETCD_NAME={name}\n"

@@ -50,6 +50,11 @@ def of_pod(at: str = MANIFEST, text: str = TEXTS[0], *more: str) -> str:
     return "\n".join(("Runtime=static-pod origin-node.service", *shown, *more))
 
 
+def test_masked_unit_on_systemd_219() -> None:
+    shown = of_unit("service", "etcd.service", "", "LoadState=masked", "UnitFileState=bad")
+    assert parse_unit(shown).file_state == "masked"
+
+
 def test_container_run_by_a_unit() -> None:
     found = parse_unit(of_unit("container", "etcd_container.service", RUN))
     runtime = found.runtime
