@@ -40,6 +40,7 @@ def _up(arguments: argparse.Namespace) -> None:
         etcd=_custom_etcd(arguments),
         layout=arguments.layout,
         kubernetes=arguments.kubernetes,
+        rhel7=arguments.rhel7,
     )
     lab = Lab.up(wanted, say=_print)
     if arguments.ask:
@@ -188,6 +189,7 @@ def _rehearse(arguments: argparse.Namespace) -> int:
         topology=arguments.topology,
         masters=arguments.masters,
         kubernetes=arguments.kubernetes,
+        rhel7=arguments.rhel7,
     )
     if arguments.random is None:
         if arguments.keep:
@@ -246,6 +248,8 @@ def _parser() -> argparse.ArgumentParser:
     version = f"version for --topology kubeadm (default: {spec.KUBERNETES_VERSIONS[-1]}) or for --masters"
     up.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
     up.add_argument("--nodes", type=int, default=0, help="number of hosts that run only Flannel")
+    rhel7 = "hosts behave as RHEL 7 does: etcd 3.2, the RPM's unit, OpenSSL 1.0.2k, sed 4.2.2 and a fake of systemd 219"
+    up.add_argument("--rhel7", action="store_true", help=rhel7)
     command("status", _status, "show all labs on this machine", takes_name=False)
     ssh = command("ssh", _ssh, "log in to a host, or run a command there")
     ssh.add_argument("host")
@@ -289,6 +293,7 @@ def _parser() -> argparse.ArgumentParser:
     rehearsal.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
     rehearsal.add_argument("--masters", type=int, default=0, help=separate)
     rehearsal.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
+    rehearsal.add_argument("--rhel7", action="store_true", help=rhel7)
     rehearsal.add_argument(
         "--random", metavar="SEEDS", help="draw the cluster and its faults from seeds: 7, 1-60 or 3,10-12"
     )

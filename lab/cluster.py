@@ -29,6 +29,7 @@ from lab import (
     prebuilt,
     provision,
     requirements,
+    rhel7,
     rootfs,
     saved,
     state,
@@ -275,6 +276,8 @@ def _build_root(spec: Spec, packages: tuple[str, ...], say: Callable[[str], None
     wanted = (spec.release, topology, spec.has_standins, binaries.directory(spec.etcd), packages)
     if spec.kubernetes and not kubernetes_programs.path_of(rootfs.path_of(*wanted), spec.kubernetes).is_dir():
         requirements.require_for_kubernetes(spec.kubernetes)
+    if spec.rhel7:
+        say(f"RHEL 7's OpenSSL and sed: {rhel7.programs()}")
     say(f"root file system ({spec.release}): {rootfs.path_of(*wanted)}")
     root = rootfs.build(*wanted)
     if spec.kubernetes:

@@ -210,6 +210,8 @@ def run_inside(
     if pid is None:
         raise LabError(f"{host.name} is switched off; run: python -m lab boot {host.short} --name {record.spec.name}")
     namespaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--wd"]
+    if record.spec.rhel7:  # the fakes are for Requorum; the lab needs what the real systemctl can do
+        command = f"PATH=/usr/bin:/bin:$PATH\n{command}"
     return run(
         ["nsenter", f"--target={pid}", *namespaces, "/bin/bash", "-c", command],
         timeout=timeout,

@@ -21,6 +21,7 @@ from lab import (
     layouts,
     masters,
     pods,
+    rhel7,
     runtimes,
     standins,
 )
@@ -130,6 +131,8 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
             disk.link(one.path, one.points_at)
         else:
             disk.write(one.path, one.content, one.mode)
+    for one in rhel7.files() if spec.rhel7 else ():
+        disk.write(one.path, one.content, one.mode)
     if storage := docker.STORAGE.get(spec.topology):
         disk.directory(storage)  # it must exist before it is bound
     if spec.topology in ("static-pod", *WITH_ENGINE) or is_control_plane or not is_member:  # only an image has etcd
@@ -201,9 +204,8 @@ def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates
         # Only the first host has the CA. On the others the installer leaves an empty directory.
         disk.directory("etc/etcd/ca", 0o700, (0, 0))
         if host.index == 0:
-            for one in authority.files(
-                secrets, record.hosts, (disk.lower / "etc/ssl/openssl.cnf").read_text(encoding="utf-8")
-            ):
+            config = rhel7.programs() / rhel7.OPENSSL_CONFIG if spec.rhel7 else disk.lower / "etc/ssl/openssl.cnf"
+            for one in authority.files(secrets, record.hosts, config.read_text(encoding="utf-8")):
                 if one.content is None:
                     disk.directory(one.path, one.mode, (0, 0))
                 else:

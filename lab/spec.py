@@ -77,6 +77,8 @@ class Spec:
             package's.
         kubernetes: one of KUBERNETES_VERSIONS, or empty for none. The `kubeadm` topology defaults to the newest. With
             Kubernetes, the default of `release` is KUBERNETES_RELEASE.
+        rhel7: the hosts behave as RHEL 7 does (`lab.rhel7`). The default of `etcd` is then 3.2, and that of
+            `exec_start` is `rhel`.
     """
 
     name: str = "lab"
@@ -97,6 +99,7 @@ class Spec:
     etcd: str = ""
     layout: str = layouts.DEFAULT
     kubernetes: str = ""
+    rhel7: bool = False
 
     def __post_init__(self) -> None:
         """Apply the defaults that depend on other fields."""
@@ -108,6 +111,10 @@ class Spec:
             object.__setattr__(self, "release", ENGINE_RELEASE)
         if self.layout == "debian" and self.data_dir == "/var/lib/etcd":
             object.__setattr__(self, "data_dir", layouts.DEBIAN_DATA_DIR)
+        if self.rhel7 and not self.etcd:
+            object.__setattr__(self, "etcd", "3.2")
+        if self.rhel7 and self.exec_start == "bash":
+            object.__setattr__(self, "exec_start", "rhel")
 
     @property
     def has_standins(self) -> bool:
@@ -163,6 +170,10 @@ class Spec:
             errors.append(
                 f"layout {self.layout!r}: topology, masters, flannel, quoted and exec_start "
                 f"apply only to layout {layouts.DEFAULT!r}"
+            )
+        if self.rhel7 and (self.topology in IN_CONTAINERS or self.layout != layouts.DEFAULT or self.kubernetes):
+            errors.append(
+                f"rhel7: requires topology 'external' or 'colocated' and layout {layouts.DEFAULT!r}, without Kubernetes"
             )
         if self.kubernetes:
             errors += self._kubernetes_errors()
