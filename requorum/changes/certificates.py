@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import LABELLED, UNFINISHED, Change, new_file, quote
 from requorum.facts.host import HostFacts
+from requorum.facts.network.openssl import IS_SIGNED
 from requorum.facts.pki import ca
 from requorum.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
 
@@ -27,22 +28,6 @@ issued() {{  # print the certificate that the CA's database lists for a name ($1
 }}
 """
 """Defines the shell function `issued NAME REQUEST`, which prints PEM. Only the CA's database says what has been signed."""
-
-VALID = r"""
-valid() {  # print the CAs in a file that have not expired
-  local line pem=
-  while IFS= read -r line || [ -n "$line" ]; do
-    pem+=$line$'\n'
-    [[ $line == *-END* ]] || continue
-    ! openssl x509 -noout -checkend 0 <<< "$pem" > /dev/null 2>&1 || printf %s "$pem"
-    pem=
-  done 2> /dev/null < "$1"
-}
-"""
-"""Defines the shell function `valid`, for `-CAfile`.
-
-Of two CAs with the same name and key, openssl 1.0.2 (CentOS 7) uses the first, even if it has expired.
-"""
 
 _FREE_KIB = 1024
 """The free space required before signing. openssl rewrites its database without noticing a full disk."""
@@ -179,6 +164,7 @@ class SignWithKey(Change):
     """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change.
 
     `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate before release 3.4.
+    The CAs of old kubeadm releases have no key identifier, and OpenSSL 3 fails if it is told to copy one.
     """
 
     key: str
@@ -212,6 +198,7 @@ class SignWithKey(Change):
 (
   cd "$work" && : > index && printf %s {quote(self._config)} > config && printf %s {quote(self.request)} > request &&
     echo "4$(openssl rand -hex 8 | cut -c 2-)" > serial && printf %s {quote(self.certificate)} > issuer &&
+    {{ openssl x509 -in issuer -noout -text | grep -q 'Subject Key Identifier' || sed -i /^authorityKey/d config; }} &&
     openssl ca -config config -cert issuer -keyfile {quote(self.key)} -passin pass: -batch -notext -days 365 \
       -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" -in request -out certificate &&
     mv -fT certificate {signed_path(self.request)}
@@ -254,17 +241,15 @@ class InstallCertificates(Change):
         put = "\n".join(f"put {name} {quote(path)} || return 1" for name, path in self.files)
         keep = '\n  [ ! -f "$to" ] || cp --attributes-only --preserve=mode,ownership -T "$to" "$new" || return 1'
         keep = keep if self.keeps_access else ""
-        return f"""umask 077{VALID}
+        return f"""umask 077{IS_SIGNED}
 verify() {{  # check that a certificate ($1) is signed by a CA in the file $2, and matches its key
-  local output
-  output=$(openssl verify -partial_chain -CAfile <(valid "$2") {FOLDER}/$1.crt 2>&1) || {{
-    printf '%s\\n' "$output" >&2; return 1; }}
+  is_signed "$2" {FOLDER}/$1.crt || {{ printf '%s\\n' "${{verified%OK}}" >&2; return 1; }}
   [ "$(openssl pkey -in {FOLDER}/$1.key -pubout)" = "$(openssl x509 -in {FOLDER}/$1.crt -noout -pubkey)" ] || {{
     echo "{FOLDER}/$1.key is not the key of $1.crt" >&2; return 1; }}
 }}
 record() {{ printf '%s %s %s\\n' "$(sha256sum < {FOLDER}/$1 | head -c 64)" "$1" "$2" >> {TARGETS}.new; }}
 put() {{
-  local to=$2 new
+  local to=$2 new like
   if [ -L "$to" ] && [ -f "$to" ]; then to=$(readlink -f "$to"); fi
   (umask 022 && mkdir -p "$(dirname "$to")") || return 1  # etcd's user must be able to enter it
   if [ -e "$to" ] && ! cmp -s {FOLDER}/$1 "$to" && [ ! -e {quote(self.aside)}"$to" ]; then
@@ -273,7 +258,8 @@ put() {{
   fi
   {new_file('"$to"')}
   cat {FOLDER}/$1 > "$new" && chown {quote(self.owner)}: "$new" && chmod 0600 "$new" || {{ rm -f "$new"; return 1; }}{keep}
-  if {LABELLED}; then chcon --reference="$(dirname "$to")" "$new"; fi
+  if [ -e "$to" ]; then like=$to; else like=$(dirname "$to"); fi
+  if {LABELLED}; then chcon --reference="$like" "$new"; fi
   sync "$new" && mv -fT "$new" "$to" && sync "$(dirname "$to")" || {{ rm -f "$new"; return 1; }}
 }}
 {verify}

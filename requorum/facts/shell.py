@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.network.names import NAMES
+from requorum.facts.network.openssl import IS_SIGNED
 
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
@@ -11,8 +12,8 @@ PROBE = "requorum/probe"
 CTL = (
     TOOL
     + NAMES
+    + IS_SIGNED
     + r"""
-is_signed() { [[ $(openssl verify -partial_chain -CAfile "$etcd_trusted_ca_file" -untrusted "$1" "$1" 2>&1) == "$1: OK" ]]; }
 own_access() {  # sets url, ca, cert and key for connecting to this host's own member
   local value at port dialed
   value=$etcd_client_urls; url=${value%%,*}
@@ -28,7 +29,7 @@ own_access() {  # sets url, ca, cert and key for connecting to this host's own m
   [ -n "$cert" ] || cert=$etcd_cert_file key=$etcd_key_file
   # If clients have their own CA, it may accept only the server's certificate.
   if [[ -n $etcd_trusted_ca_file && $etcd_trusted_ca_file != "$etcd_peer_trusted_ca_file" ]] &&
-    ! is_signed "$cert" && is_signed "$etcd_cert_file"; then cert=$etcd_cert_file key=$etcd_key_file; fi
+    ! is_signed "$ca" "$cert" && is_signed "$ca" "$etcd_cert_file"; then cert=$etcd_cert_file key=$etcd_key_file; fi
   [ -z "$etcd_client_cert" ] || cert=$etcd_client_cert key=$etcd_client_key
 }
 ctl() {  # etcdctl against this host's own member, with etcd.auth or else the member's own certificates

@@ -10,10 +10,11 @@ from urllib.parse import urlsplit
 
 from requorum.etcd.config.model import EtcdConfig, is_url
 from requorum.facts.network.names import NAMES
+from requorum.facts.network.openssl import VALID
 from requorum.facts.network.ports import SECONDS
 
 ASK = (
-    f"{NAMES}limit={SECONDS}"
+    f"{NAMES}{VALID}limit={SECONDS}"
     + r"""
 inside=()
 [ ! -e /proc/$pid/ns/net ] || [ /proc/$pid/ns/net -ef /proc/self/ns/net ] ||
@@ -50,11 +51,14 @@ ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, 
   esac
   if [[ $1 == https:* ]]; then
     type -P openssl > /dev/null && [[ -z $4 || -r $4 ]] || { echo CONNECTED; return; }
-    [ -z "$2" ] || tls+=(-CAfile "$2" -partial_chain -verify_return_error $verify "$host")
-    [ -z "$3" ] || tls+=(-cert "$3" -key "$4")
-    [[ -z $3 || $(openssl s_client -help 2>&1) != *-cert_chain* ]] || tls+=(-cert_chain "$3")
+    # OpenSSL 1.0.2 ignores verification errors without -verify, and has other options for sending a chain.
+    [ -z "$2" ] || tls+=(-CAfile /dev/fd/3 -partial_chain -verify 8 -verify_return_error $verify "$host")
+    local identity=(-cert "$3" -key "$4" -cert_chain "$3") trusted=cat
+    [[ $(openssl s_client -help 2>&1) == *-cert_chain* ]] || identity=(-xcert "$3" -xkey "$4" -xchain "$3") trusted=valid
+    [ -z "$3" ] || tls+=("${identity[@]}")
     [[ $address != *:* ]] || address=[$address]
-    said=$(printf "$request" | timeout $limit "${inside[@]}" openssl s_client -quiet -connect "$address:$port" "${tls[@]}" 2>&1)
+    said=$(printf "$request" | timeout $limit "${inside[@]}" openssl s_client -quiet -connect "$address:$port" "${tls[@]}" \
+      2>&1 3< <($trusted "${2:-/dev/null}" 2>/dev/null))
   else
     said=$(timeout $limit "${inside[@]}" bash -c 'exec 3<> "/dev/tcp/$0/$1" && printf "$2" >&3 && head -c 12 <&3' \
       "$address" "$port" "$request" 2>&1)

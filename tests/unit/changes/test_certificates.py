@@ -237,3 +237,16 @@ def test_simulated_facts() -> None:
     host = install().after(host)
     assert host.issuing.placed
     assert RemoveCertificateRequests(JOINER).after(host) == replace(host, issuing=CertificateRequests())
+
+
+def test_a_replaced_file_keeps_its_selinux_label_and_a_new_one_gets_its_directorys(
+    place: Place, tmp_path: Path
+) -> None:
+    """getenforce and chcon are fakes."""
+    prepare_signed(place)
+    place.path(CERT).write_text("old")
+    place.shell.stands_in = stand_in(tmp_path / "bin", "getenforce", "echo Enforcing")
+    stand_in(tmp_path / "bin", "chcon", f'echo "${{1#--reference=}}" >> {tmp_path}/references')
+    install().do(place.shell)
+    references = place.shell.moved_back((tmp_path / "references").read_text())
+    assert references.split() == [CERT, "/etc/etcd", "/etc/etcd"]
