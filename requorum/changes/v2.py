@@ -52,8 +52,7 @@ optional() {  # REASONS WHAT COMMAND...: run a command; if it fails, add the rea
   shift 2
   "$@" 2> "$part/stderr" && { rm -f "$part/stderr"; return 0; }
   if grep -qsiE 'no space left|quota exceeded' "$part/stderr" "$scratch/log" ||
-    ! echo "$what: $(grep -vE '^([[:space:]]|goroutine |\\[signal )' "$part/stderr" |
-      tail -n 6 | cut -c 1-400)" >> "$part/$reasons"; then
+    ! echo "$what: $(sed '/^goroutine /,$d' "$part/stderr" | tail -n 6 | cut -c 1-400)" >> "$part/$reasons"; then
     echo "$what:" >&2; cat "$part/stderr" >&2; drop; exit 1
   fi
   rm -f "$part/stderr"

@@ -17,7 +17,7 @@ printf '%s\n' "uid=$EUID" "hostname=$(uname -n)" "machine=$(cat /etc/machine-id)
 printf '%s\n' "boot=$(cat /proc/sys/kernel/random/boot_id)" "addresses=$(hostname -I 2>/dev/null)"
 unwritable=
 for place in /etc/origin/master /etc/sysconfig /etc/kubernetes /etc/kubernetes/manifests /var/lib /run/lock; do
-  [ ! -e $place ] || [[ -d $place && -w $place ]] || unwritable="$unwritable $place"
+  [[ ! -e $place && ! -L $place ]] || [[ -d $place && -w $place ]] || unwritable="$unwritable $place"
 done
 echo "unwritable=$unwritable"
 """

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import hashlib
 
+from requorum.parsing.errors import FileContentError
+
 _REPLACEMENT = "\ufffd"
 """The character that replaces a byte that is not UTF-8."""
 
@@ -11,15 +13,19 @@ _REPLACEMENT = "\ufffd"
 def verified_text(text: str, digest: str, path: str) -> str:
     """Return the text if it matches `digest`, the output of sha256sum for the file at `path`.
 
-    Otherwise, writing back an edited version would corrupt the file. Raises ValueError with the path and, if known, the
-    line.
+    Otherwise, writing back an edited version would corrupt the file. Raises FileContentError with the path and, if
+    known, the line.
     """
     if digest.split()[:1] == [hashlib.sha256(text.encode(errors="replace")).hexdigest()]:
         return text
     if _REPLACEMENT not in text:
-        raise ValueError(f"{path}: the content does not match its checksum. The file was edited while it was read.")
+        raise FileContentError(
+            f"{path}: the content does not match its checksum. The file was edited while it was read."
+        )
     line = text.count("\n", 0, text.index(_REPLACEMENT)) + 1
-    raise ValueError(f"{path}, line {line}: expected text in UTF-8, found an invalid byte (comments must be UTF-8 too)")
+    raise FileContentError(
+        f"{path}, line {line}: expected text in UTF-8, found an invalid byte (comments must be UTF-8 too)"
+    )
 
 
 def printable(text: str) -> str:

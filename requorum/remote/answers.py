@@ -15,7 +15,7 @@ SHOWN_LINES, SHOWN_CHARACTERS = 6, 200
 
 NOT_UNDERSTOOD = (
     "Requorum cannot use this answer, which does not mean that the host is faulty.\n"
-    "Unless the output explains the failure, report this message as a bug in Requorum."
+    "If this message names no cause, report it as a bug in Requorum."
 )
 
 MUST = """

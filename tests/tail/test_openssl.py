@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import socket
 import subprocess
 from datetime import datetime, timedelta, timezone
@@ -68,6 +69,13 @@ def files(tmp_path_factory):
         pki.make_certificate(own, own / "peer", 1, "peer", "IP:127.0.0.1", "serverAuth,clientAuth")
     with (directory / "middle/peer.crt").open("a") as chain:
         chain.write((directory / "middle/ca.crt").read_text())
+    (directory / "sha512").mkdir()
+    shutil.copy(directory / "root/peer.key", directory / "sha512")
+    peer = x509.load_pem_x509_certificate((directory / "root/peer.crt").read_bytes())
+    dates = (peer.not_valid_before_utc, peer.not_valid_after_utc)
+    again = x509.CertificateBuilder(peer.issuer, peer.subject, peer.public_key(), 2, *dates, list(peer.extensions))
+    signed = again.sign(keys["root"], hashes.SHA512())
+    (directory / "sha512/peer.crt").write_bytes(signed.public_bytes(serialization.Encoding.PEM))
     expired = ca_certificate("root", keys["root"], "root", keys["root"], 1)
     (directory / "expired.crt").write_text(expired)
     (directory / "renewed.crt").write_text(expired + (directory / "root/ca.crt").read_text())
@@ -104,6 +112,7 @@ def port(files):
 
 CONNECTIONS = {
     "good certificates": ("127.0.0.1", "root/ca.crt", "root", ""),
+    "a certificate that is signed with SHA-512": ("127.0.0.1", "root/ca.crt", "sha512", ""),
     "a good chain": ("127.0.0.1", "root/ca.crt", "middle", ""),
     "a renewed CA after the expired one": ("127.0.0.1", "renewed.crt", "root", ""),
     "an expired CA": ("127.0.0.1", "expired.crt", "root", "expired"),

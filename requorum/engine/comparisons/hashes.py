@@ -26,6 +26,7 @@ from requorum.facts.state import key_pages
 from requorum.facts.state.api import Hash, checksum_command, hash_command, parse_hash
 from requorum.facts.state.key_pages import encode_bounds
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
+from requorum.remote.answers import parse_answer
 from requorum.remote.result import Result
 from requorum.remote.watch import watch_read
 
@@ -46,11 +47,8 @@ def page_bounds(remote: Remote, facts: HostFacts) -> list[bytes]:
         return []
     script = watch_read("Sample the keys", size, key_pages.sample_command(f"{facts.conf.snap_dir}/db"))
     result = remote.run(script, seconds=60)  # not recorded: the output consists of keys
-    try:
-        return key_pages.parse_bounds(_output(result))
-    except ValueError as error:
-        advice = "Check that the database can be read (dmesg), and that grep supports -P. Then rerun."
-        raise UnexpectedOutputError(facts.name, expected="a sample of keys", found=str(error), advice=advice) from None
+    advice = "Check that the database can be read (dmesg), and that grep supports -P. Then rerun."
+    return parse_answer(facts.name, result, key_pages.parse_bounds, "a sample of keys", advice)
 
 
 def require_revision(remote: Remote, revision: int) -> None:

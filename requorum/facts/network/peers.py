@@ -53,8 +53,11 @@ ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, 
     type -P openssl > /dev/null && [[ -z $4 || -r $4 ]] || { echo CONNECTED; return; }
     # OpenSSL 1.0.2 ignores verification errors without -verify, and has other options for sending a chain.
     [ -z "$2" ] || tls+=(-CAfile /dev/fd/3 -partial_chain -verify 8 -verify_return_error $verify "$host")
-    local identity=(-cert "$3" -key "$4" -cert_chain "$3") trusted=cat
-    [[ $(openssl s_client -help 2>&1) == *-cert_chain* ]] || identity=(-xcert "$3" -xkey "$4" -xchain "$3") trusted=valid
+    # With those, it withholds a certificate that is signed with SHA-512, so they are used only for a chain.
+    local identity=(-cert "$3" -key "$4") trusted=valid
+    if [[ $(openssl s_client -help 2>&1) == *-cert_chain* ]]; then identity+=(-cert_chain "$3") trusted=cat
+    elif [[ -n $3 && $(grep -c 'BEGIN CERTIFICATE' "$3") -gt 1 ]]; then identity=(-xcert "$3" -xkey "$4" -xchain "$3")
+    fi
     [ -z "$3" ] || tls+=("${identity[@]}")
     [[ $address != *:* ]] || address=[$address]
     said=$(printf "$request" | timeout $limit "${inside[@]}" openssl s_client -quiet -connect "$address:$port" "${tls[@]}" \

@@ -48,7 +48,7 @@ _MOVE = define_move(OPENSHIFT)
 
 def _require_node_service(node: str) -> str:
     return f"""systemctl is-active -q {node} || {{
-  echo "{node} is $(systemctl is-active {node}). Only this service starts and stops static pods. Run:" >&2
+  echo "{node} is $(systemctl show {node} -p ActiveState | cut -d= -f2). Only this service starts and stops static pods. Run:" >&2
   printf '  %s\\n' "systemctl start {node}" "journalctl -u {node}" >&2
   return 1
 }}"""

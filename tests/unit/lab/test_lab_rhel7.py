@@ -10,6 +10,7 @@ from lab import LabError, Spec, standins
 from tests.unit.local_shell import LocalShell, stand_in
 
 CURRENT_SYSTEMCTL = r"""
+case $* in *is-active*disabled) echo inactive; exit 3;; esac
 [[ $* == *show* ]] || { echo "ran $*"; exit 3; }
 while [ "$1" != show ]; do shift; done; shift
 for unit; do
@@ -36,6 +37,7 @@ def run(tmp_path):
         ("systemctl show a.service b.service -p Id -p EnvironmentFiles,BindPaths", 1, A, ""),
         ("systemctl is-active -q a", 3, "ran is-active -q a\n", ""),
         ("systemctl show a.service -p Id --value", 1, "", "systemctl: unrecognized option '--value'\n"),
+        ("systemctl is-active disabled", 3, "unknown\n", ""),
         ("systemctl thaw a", 1, "", "Unknown operation 'thaw'.\n"),
         ("journalctl --grep x", 1, "", "journalctl: unrecognized option '--grep'\n"),
         ("journalctl -o short-unix", 1, "", "Unknown output format 'short-unix'.\n"),

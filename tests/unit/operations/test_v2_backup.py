@@ -12,7 +12,7 @@ import pytest
 from requorum import operations
 from requorum.changes import v2
 from requorum.changes.fetch import FetchTree
-from requorum.changes.v2 import BackUpV2
+from requorum.changes.v2 import OPTIONAL, BackUpV2
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts
@@ -157,3 +157,10 @@ optional reasons "it worked" true && ! optional reasons "it failed" fails && cat
     assert (done.returncode == 0, part.exists()) == (continues, continues)
     assert done.stdout == (f"it failed: {stderr}\n" if continues else "")
     assert (stderr in done.stderr) != continues
+
+
+def test_the_reason_for_a_missing_part_has_no_stack_trace(tmp_path: Path) -> None:
+    trace = "panic: no database\n\ngoroutine 1 [running]:\n" + "etcd/f(0xc42)\n\t/etcd/f.go:7\n" * 7
+    script = f"part={tmp_path}\n{OPTIONAL}fail() {{ printf %s '{trace}' >&2; false; }}\noptional reasons backup fail"
+    subprocess.run(["bash", "-c", script], check=False)
+    assert (tmp_path / "reasons").read_text() == "backup: panic: no database\n"
