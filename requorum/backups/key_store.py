@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from requorum import progress
@@ -133,6 +134,11 @@ class SnapshotStore:
             if is_newest[number] and number != bump:
                 live = crc32c(record, crc32c(revision, live))
         return stored, live
+
+    def records(self) -> Iterator[Item]:
+        """Yield the stored records, in the order of their revisions."""
+        items = scan(self._image, self._meta, self._buckets[_KEYS])
+        return takewhile(lambda item: not 0 < self._up_to < revision_of(item[1])[0], items)
 
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""

@@ -97,5 +97,6 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
             "rescue": rescue,
             "shared_history": comparison.is_shared,
             "histories": [[one.source.label for one in group] for group in comparison.histories],
+            "differing_keys": comparison.disagreement.names,
             "newest": [one.source.label for one in comparison.newest],
         }

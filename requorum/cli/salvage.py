@@ -55,11 +55,16 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
     add("--rescue", action="store_true", help="read lost keys from the database's pages")
+    add("--prefer", metavar="PATH", default="", type=_label, help="if the members' keys differ, keep those of this one")
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
     add("--accept-no-auth", action="store_true", help=FLAGS["accept-no-auth"][1])
     add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay with this etcd (default: the one in PATH)")
     add("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
     add_option(parser)
+
+
+def _label(text: str) -> str:
+    return text.rstrip("/").removeprefix("./")
 
 
 def _revision(text: str) -> int | None:
@@ -92,7 +97,7 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error("--rescue cannot stop at a revision. Omit it or --to-revision.")
     decided = Decisions(accept_loss=args.accept_loss, accept_no_auth=args.accept_no_auth)
     signals.install_handlers()
-    advice = advice_for(args.paths, args.output, identities, args.etcd)
+    advice = advice_for(args.paths, args.output, identities, args.etcd, args.prefer)
     etcd = find_etcd(args.etcd or "etcd", advice)
     if args.etcd is not None and not (args.etcd and etcd):
         args.parser.error(f"--etcd: {args.etcd!r} is not an etcd program that runs on this machine.")
@@ -102,8 +107,11 @@ def run(args: argparse.Namespace) -> int:
         with ProgressDisplay(sys.stderr).running(), ExitStack() as cleanup:
             inputs = cleanup.enter_context(open_inputs(args.paths, identities))
             check_output(args.output, inputs)
+            labels = [one.label for one in inputs]
+            if args.prefer and args.prefer not in labels:
+                args.parser.error(f"--prefer: expected one of {shlex.join(labels)}, found {args.prefer!r}.")
             has_begun, into = True, cleanup.enter_context(temp_directory())
-            sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else ""))
+            sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else "", args.prefer))
             chosen, result = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
             listing = None
             if chosen.rescue and summarize(chosen.rescue).has_list:
@@ -126,12 +134,15 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def advice_for(paths: Sequence[Path], output: Path, identities: Sequence[Path], etcd: str | None = None) -> Advice:
+def advice_for(
+    paths: Sequence[Path], output: Path, identities: Sequence[Path], etcd: str | None = None, preferred: str = ""
+) -> Advice:
     """Return the advice whose commands salvage these paths."""
     from requorum.salvage.advice import PathAdvice
 
     keys = [word for path in identities for word in ("--identity", invocation.key_file(str(path)))]
-    return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *(["--etcd", etcd] if etcd else [])])
+    options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
+    return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *options])
 
 
 def refuse(document: Document, headline: str, problems: Sequence[Problem]) -> None:

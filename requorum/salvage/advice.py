@@ -27,6 +27,10 @@ class Advice:
         adding = Decisions(accept_loss=accept_loss)
         return invocation.command("recovery", restore=restore, to_revision=str(revision or ""), adding=adding)
 
+    def keeping(self, member: str, database: str, revision: int | None) -> str:
+        """Return the command that keeps the keys of one member, although others differ."""
+        return self.command(revision or "latest", database)
+
 
 class PathAdvice(Advice):
     """Advice for a salvage of local files. Every command repeats `arguments`."""
@@ -44,6 +48,10 @@ class PathAdvice(Advice):
         options = ["--rescue"] if revision == RESCUE else ["--to-revision", str(revision)] * bool(revision)
         options += ["--accept-loss"] * accept_loss
         return invocation.subcommand(shlex.join(["salvage", *self._arguments, *options]))
+
+    def keeping(self, member: str, database: str, revision: int | None) -> str:
+        """Return the command that keeps the keys of one input, although others differ."""
+        return f"{self.command(revision)} {shlex.quote(f'--prefer={member}')}"
 
 
 class UndeleteAdvice(Advice):

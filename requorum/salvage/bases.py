@@ -32,6 +32,8 @@ class Base:
     """Set once it has been fetched and verified."""
     fault: str = ""
     """Why it cannot be used, as a sentence."""
+    is_outvoted: bool = False
+    """Other members contradict its keys, so not even a rescue uses it."""
 
     @classmethod
     def of(cls, snapshot: Snapshot) -> Base:

@@ -24,7 +24,7 @@ def plan_from(provider: Provider, backups: Sequence[Base]) -> Rescue:
     """Plan a rescue from the members' files and some backups. Raises SnapshotError and LocalDiskFullError."""
     bases, log = provider.bases, provider.wals.read()
     strangers = {wal.member for wal in log.strangers}
-    own = [base for base in bases.own if base.owner not in strangers]
+    own = [base for base in bases.own if base.owner not in strangers and not base.is_outvoted]
     named = [base for base in own if base.owner and base.owner.is_copy]
     intact = [base for base in named if bases.verify(base)]
     main = [base for base in own if base not in intact] or own

@@ -20,5 +20,9 @@ class Member:
     is_forced: bool = False
     is_copy: bool = False
     """It stands for a database without a WAL that the user has named, which may be from before a restore."""
+    is_snapshot: bool = False
+    """It stands for a snapshot or a backup that the user has named."""
+    is_preferred: bool = False
+    """The user has chosen its keys over those of any member that differs."""
     has_crashed: bool = False
     """etcd crashes on its files although they look intact. Any other base is then preferred."""

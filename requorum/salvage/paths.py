@@ -35,8 +35,16 @@ from requorum.salvage.wals import ClusterLog, Wal, Wals
 class PathProvider:
     """The files of some inputs. Without a `version`, the newest patch of the release that wrote them is assumed."""
 
-    def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "") -> None:
-        self._inputs = {Member(one.label, is_copy=one.wal_dir is None): one for one in inputs}
+    def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "", preferred: str = "") -> None:
+        self._inputs = {
+            Member(
+                one.label,
+                is_copy=one.wal_dir is None,
+                is_snapshot=one.kind in ("snapshot", "backup"),
+                is_preferred=one.label == preferred,
+            ): one
+            for one in inputs
+        }
         self._cleanup = ExitStack()
         self._summaries = {member: db for member, one in self._inputs.items() if (db := _read_summary(one))}
         self.members: Sequence[Member] = list(self._inputs)
@@ -124,8 +132,7 @@ class _PathBases(Bases):
 
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
         path = self._paths[base.source]
-        is_snapshot = base.owner is not None and self._inputs[base.owner].kind in ("snapshot", "backup")
-        if is_snapshot or path.stat().st_size % BLOCK in (0, CHECKSUM_BYTES):
+        if (base.owner and base.owner.is_snapshot) or path.stat().st_size % BLOCK in (0, CHECKSUM_BYTES):
             return read_base(path, base.source)
         return read_copy(shutil.copyfile(path, copy.enter_context(temp_directory()) / "db"), base.source)
 

@@ -23,9 +23,9 @@ from requorum.salvage.sources import Replay, Sources
 
 
 @contextmanager
-def open_sources(inputs: Sequence[Input], advice: Advice, version: str = "") -> Iterator[Sources]:
+def open_sources(inputs: Sequence[Input], advice: Advice, version: str = "", preferred: str = "") -> Iterator[Sources]:
     """Yield the sources in some inputs. If a file changes while it is read, that is reported instead of its effects."""
-    with closing(Sources(PathProvider(inputs, advice, version))) as sources:
+    with closing(Sources(PathProvider(inputs, advice, version, preferred))) as sources:
         try:
             yield sources
         except (SnapshotError, OSError):

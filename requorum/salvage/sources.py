@@ -28,6 +28,7 @@ from requorum.salvage.bases import Base
 from requorum.salvage.provider import Provider
 from requorum.salvage.reach import Linker, Reach, may_continue, shares_members
 from requorum.salvage.rescue.result import Rescue
+from requorum.salvage.vote import Vote
 from requorum.salvage.wals import ClusterLog
 
 _WITHOUT_BASE = ("nothing-to-replay", "wal-gap", "wal-other-history")
@@ -85,6 +86,7 @@ class Sources:
         self._given, self._empty = Base.of(given) if given else None, Base()
         self._cleanup = ExitStack()
         self._linker = Linker(self._bases, self._wals, provider.version)
+        self._vote = Vote(provider, self._linker)
         self.highest_revision = max((one.revision for one in self._members), default=0)
         """The highest revision that the files allow clients to have seen. `choose` raises it."""
 
@@ -118,6 +120,7 @@ class Sources:
         for base in self._bases.own:
             self._bases.file_of(base)  # before the WAL, which then has what a running etcd wrote during the copy
         log = self._wals.read()
+        self._vote.hold()
         found = last_resort.plan_from(self._provider, [self._given] if self._given else self._backups(log))
         revision, index = found.revision, found.last_index
         timeline = Timeline(revision, index, [index], [found.last_term], [found.key_count], (), ())
@@ -196,6 +199,8 @@ class Sources:
     def _choose_intact(self, target: int | None) -> Replay:
         if target is None and self._given is None:
             self._require_member_data()
+        if self._given is None:
+            self._vote.require_majority(target)
         try:
             chosen = self._choose(target)
         except SnapshotError:

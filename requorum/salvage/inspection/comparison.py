@@ -11,6 +11,7 @@ from itertools import combinations, product
 
 from requorum.etcd.storage.ancestry import have_common_record, is_produced_by
 from requorum.etcd.storage.errors import DataError
+from requorum.salvage.agreement import Copy, Disagreement, compare_keys
 from requorum.salvage.inspection.member import Inspection
 
 
@@ -24,10 +25,12 @@ class Comparison:
     """The groups of inputs that are known to share a history."""
     newest: list[Inspection]
     """Several if they are equally new; none if the histories differ."""
+    disagreement: Disagreement
+    """The keys in which the readable databases of one history differ."""
 
 
 def compare(inputs: Sequence[Inspection]) -> Comparison:
-    """Compare every pair of inputs."""
+    """Compare every pair of inputs. Differing keys are recorded as damage of the inputs that no majority supports."""
     shared = {frozenset((a, b)): _share_history(inputs[a], inputs[b]) for a, b in combinations(range(len(inputs)), 2)}
     groups: list[list[int]] = []
     for number in range(len(inputs)):
@@ -38,10 +41,26 @@ def compare(inputs: Sequence[Inspection]) -> Comparison:
                 joined = sorted(group + joined)
         groups.append(joined)
     histories = [[inputs[number] for number in group] for group in sorted(groups)]
+    copies = {
+        Copy(one.source.label, one.database.image, _voter(one)): number
+        for number, one in enumerate(inputs)
+        if one.database.image and one.database.summary and not one.database.damage
+    }
+    found = compare_keys(list(copies), lambda one, other: bool(shared[frozenset((copies[one], copies[other]))]))
+    for one in inputs:
+        if one.source.label in found.outvoted:
+            one.add_damage("Its database has other keys than the majority of the members.", "unsafe")
+        elif one.source.label in found.involved and not found.outvoted:
+            one.add_damage("Its database differs from another one, and no majority shows which is right.", "unsafe")
     if False in shared.values():
-        return Comparison(False, histories, [])
-    newest = [one for one in inputs if not any(_is_newer(other, one) for other in inputs)]
-    return Comparison(len(groups) == 1 or None, histories, newest)
+        return Comparison(False, histories, [], found)
+    kept = [one for one in inputs if one.source.label not in found.outvoted]
+    newest = [one for one in kept if not any(_is_newer(other, one) for other in kept)]
+    return Comparison(len(groups) == 1 or None, histories, newest, found)
+
+
+def _voter(one: Inspection) -> int | str:
+    return "" if one.source.kind in ("snapshot", "backup") else one.member_id or one.source.label
 
 
 def _is_newer(one: Inspection, other: Inspection) -> bool:

@@ -87,6 +87,9 @@ def advise(
         return "If an archive has several histories, unpack it first. " * is_packed + text, list(
             map(salvage, comparison.histories)
         )
+    if (found := comparison.disagreement) and not found.outvoted:
+        commands = [salvage(inputs, f"--prefer={label}") for label in found.involved]
+        return "Choose whose keys to keep, and make a snapshot:", commands
     if can_rescue:
         flags = ["--rescue"] * any(one.may_have_lost_keys and one.damage for one in inputs)
         return "Rescue the keys. Add any other members' data and backups that you have:", [salvage(inputs, *flags)]
@@ -189,6 +192,8 @@ def _overview(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[
         for number, group in enumerate(comparison.histories, 1):
             cluster = _hex(max(one.cluster_id for one in group))
             yield "", f"{number}. {_labels(group)}" + f" (cluster {cluster})" * bool(cluster)
+    if comparison.disagreement:
+        yield "differ", comparison.disagreement.describe()
     yield "newest", _labels(comparison.newest) + " (equally new)" * (len(comparison.newest) > 1)
 
 

@@ -1,0 +1,112 @@
+"""Compare the databases of one history by their keys, and find those that a majority contradicts.
+
+Invariant: a database is outvoted only by at least two members, which outnumber those that agree with it on that key.
+A snapshot is a copy of some member's database, so it has a vote only if nothing but snapshots is compared.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain, combinations, groupby, islice, permutations, repeat
+from operator import eq
+
+from requorum import progress
+from requorum.backups.key_store import KeyValue, SnapshotStore
+from requorum.etcd.storage.bolt_reader import Image
+from requorum.parsing.utf8 import printable
+
+_LIMIT, _SHOWN = 50_000, 10
+"""How many differing keys are collected for each pair of databases, and how many a sentence names."""
+
+
+@dataclass(frozen=True, eq=False)
+class Copy:
+    """A readable database."""
+
+    label: str
+    image: Image
+    member: int | str
+    """What identifies its member, whose copies have one vote together. It is empty for a snapshot."""
+
+
+@dataclass(frozen=True)
+class Disagreement:
+    """The keys in which some databases differ. It is false if there are none."""
+
+    keys: tuple[bytes, ...] = ()
+    involved: tuple[str, ...] = ()
+    outvoted: tuple[str, ...] = ()
+    """The databases that are not to be used. It is empty if the operator has to choose."""
+
+    def __bool__(self) -> bool:
+        return bool(self.keys)
+
+    @property
+    def names(self) -> list[str]:
+        """The keys as printable text."""
+        return [printable(key.decode(errors="backslashreplace")) for key in self.keys]
+
+    def describe(self) -> str:
+        """Return a sentence with the number of keys and the first of them."""
+        count = len(self.keys)
+        keys = f"{'at least ' * (count >= _LIMIT)}{count:,} key{'s' * (count != 1)}"
+        listed = ", ".join(self.names[:_SHOWN]) + " and others" * (count > _SHOWN)
+        return f"At the same revision, the databases differ in {keys}: {listed}."
+
+
+def compare_keys(
+    copies: Sequence[Copy], are_related: Callable[[Copy, Copy], bool], preferred: str = ""
+) -> Disagreement:
+    """Compare each related pair at the newest revision that both have reached. Raises DataError and OSError.
+
+    The database with the label `preferred` outvotes every one that differs from it.
+    """
+    differing: dict[tuple[Copy, Copy], set[bytes]] = {pair: set() for pair in permutations(copies, 2)}
+    for one, other in combinations(copies, 2):
+        if are_related(one, other):
+            with progress.task("Compare the members' keys"):
+                differing[one, other] = differing[other, one] = set(islice(_differing_keys(one, other), _LIMIT))
+    disputes = [pair for pair, keys in differing.items() if keys]
+    has_members = any(one.member for one in copies)
+
+    def has_majority(one: Copy, other: Copy, key: bytes) -> bool:
+        opponents = {copy for copy in copies if key in differing.get((copy, one), ())}
+        allies = {copy for copy in copies if key in differing.get((copy, other), ())} - opponents
+        votes, against = (
+            len({copy.member if has_members else copy.label for copy in side} - {""}) for side in (allies, opponents)
+        )
+        return votes > max(1, against)
+
+    def has_lost(one: Copy, other: Copy) -> bool:
+        return any(has_majority(other, one, key) for key in differing[one, other])
+
+    outvoted = {one for one, other in disputes if other.label == preferred}
+    outvoted |= {one for one, other in disputes if one.label != preferred and not outvoted and has_lost(one, other)}
+    involved = [one for one in copies if any(one in pair for pair in disputes)]
+    is_settled = len(outvoted) < len(involved) and all(outvoted.intersection(pair) for pair in disputes)
+    return Disagreement(
+        tuple(sorted(set().union(*differing.values()))),
+        tuple(one.label for one in involved),
+        tuple(one.label for one in involved if one in outvoted and is_settled),
+    )
+
+
+def _differing_keys(one: Copy, other: Copy) -> Iterator[bytes]:
+    older, newer = sorted((one.image, other.image), key=lambda image: SnapshotStore(image).db.revision)
+    revision = SnapshotStore(older).db.revision
+    first, second = SnapshotStore(older, revision), SnapshotStore(newer, revision)
+    if all(map(eq, chain(first.records(), [None]), chain(second.records(), [None]))):
+        return  # This usual case needs no index of the keys.
+    # After a later compaction, the newer database lacks the keys that have changed since.
+    is_complete = second.db.compact_revision <= revision
+    merged = heapq.merge(zip(first.between(), repeat(first)), zip(second.between(), repeat(second)), key=_key_of)
+    for key, group in groupby(merged, _key_of):
+        (found, store), *others = group
+        if found != others[0][0] if others else is_complete or store is second:
+            yield key
+
+
+def _key_of(pair: tuple[KeyValue, SnapshotStore]) -> bytes:
+    return pair[0].key

@@ -1,0 +1,99 @@
+"""Keep a salvage from using a database whose keys the other members contradict."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, suppress
+
+from requorum.backups.snapshot_file import FileImage, SnapshotError, unreadable
+from requorum.diagnosis.wording import command, lines
+from requorum.etcd.storage.ancestry import have_common_record
+from requorum.etcd.storage.errors import DataError
+from requorum.problems import Problem
+from requorum.salvage.agreement import Copy, Disagreement, compare_keys
+from requorum.salvage.bases import Base
+from requorum.salvage.member import Member
+from requorum.salvage.provider import Provider
+from requorum.salvage.reach import Linker, may_continue
+
+
+class Vote:
+    """Compares the members' intact databases once. The methods raise SnapshotError and LocalDiskFullError."""
+
+    def __init__(self, provider: Provider, linker: Linker) -> None:
+        self._provider, self._linker = provider, linker
+        self._result: Disagreement | None = None
+
+    def hold(self) -> Disagreement:
+        """Return the keys that differ, and mark the outvoted databases as unusable."""
+        if self._result is None:
+            bases = self._newest_intact()
+            found = self._compare(bases)
+            if found and (refuted := [base for base in bases.values() if self._is_refuted(base)]):
+                found = self._compare({member: base for member, base in bases.items() if base not in refuted})
+            outvoted = {base.owner for base in bases.values() if base.source in found.outvoted}
+            for base in self._provider.bases.own:
+                if base.owner in outvoted:
+                    base.is_outvoted = True
+                    base.fault = base.fault or f"{base.source} is not used. {found.describe()}"
+            self._result = found
+        return self._result
+
+    def require_majority(self, target: int | None) -> None:
+        """Refuse if the members differ and the operator has to choose."""
+        found = self.hold()
+        if found and not found.outvoted:
+            choices = (
+                command(self._provider.advice.keeping(base.owner.name, base.source, target))
+                for base in self._provider.bases.own
+                if base.owner and base.source in found.involved
+            )
+            remedy = lines(
+                "No majority shows which is right. To keep the keys of one member, run its command:", *choices
+            )
+            raise SnapshotError(Problem("members-differ", "", found.describe(), remedy))
+
+    def _newest_intact(self) -> dict[Member, Base]:
+        bases = self._provider.bases
+        own = [base for base in bases.own if base.revision > 1 and not base.fault and not base.is_in_use]
+        found: dict[Member, Base] = {}
+        if len({base.owner for base in own}) > 1:
+            for base in sorted(own, key=lambda base: -base.index):
+                if base.owner and base.owner not in found and bases.verify(base):
+                    found[base.owner] = base
+        return found
+
+    def _compare(self, bases: dict[Member, Base]) -> Disagreement:
+        if len(bases) < 2:
+            return Disagreement()
+        log = self._provider.wals.read(max(base.index for base in bases.values()))
+        ids = {wal.member: node for wal in log.members for one in wal.remains.stretches for node in one.node_ids}
+        strangers = {wal.member for wal in log.strangers}
+        try:
+            with ExitStack() as files:
+                copies = {
+                    Copy(
+                        base.source,
+                        FileImage(files.enter_context(self._provider.bases.file_of(base).open("rb"))),
+                        "" if member.is_snapshot else ids.get(member, member.name),
+                    ): member
+                    for member, base in bases.items()
+                    if member not in strangers
+                }
+
+                def are_related(one: Copy, other: Copy) -> bool:
+                    share_wal = copies[one] in ids and copies[other] in ids
+                    return share_wal or bool(have_common_record(one.image, other.image))
+
+                preferred = next((base.source for member, base in bases.items() if member.is_preferred), "")
+                return compare_keys(list(copies), are_related, preferred)
+        except OSError as error:
+            raise unreadable(str(error.filename or "A database"), error) from None
+
+    def _is_refuted(self, base: Base) -> bool:
+        """Return whether the WAL contradicts a database. Its checksums outweigh any vote."""
+        for stretch in self._provider.wals.read().current:
+            with suppress(DataError):
+                if may_continue(base, stretch) and (reason := self._linker.find_mismatch(base, stretch)):
+                    base.fault = reason
+                    return True
+        return False
