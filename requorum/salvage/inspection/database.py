@@ -3,19 +3,29 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import BinaryIO
+from typing import BinaryIO, Literal, NamedTuple
 
 from requorum import progress
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import FileImage, hash_image
 from requorum.etcd.storage.backend import Db
-from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.etcd.storage.bolt_pages import HEAD, has_both_metas, newest_meta
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
 from requorum.salvage.inspection.free_pages import FreePages
+
+
+class Finding(NamedTuple):
+    """Something that is wrong, or may be wrong, with a database whose tree is readable."""
+
+    sentence: str
+    starts: Literal["yes", "no", "unsafe"] | None
+    """What this damage alone means for a start of etcd; None if it may be harmless."""
+    may_have_lost_keys: bool = False
 
 
 @dataclass
@@ -31,6 +41,27 @@ class Database:
     has_checksum: bool = False
     damage: str = ""
     """A sentence; empty if the database is intact."""
+
+    def list_findings(self, unapplied_writes: int) -> Iterator[Finding]:
+        """Yield what was found besides `damage`, given how many writes the WAL has beyond the database."""
+        db, free, usage = self.summary, self.free_pages, self.usage
+        if self.damage or not (self.image and db and free and usage):
+            return
+        if not has_both_metas(self.image[:HEAD]):
+            yield Finding("One meta page is unreadable, so the database may lack its last transaction.", "yes")
+        is_behind = not self.has_checksum and free.revision > db.revision + unapplied_writes
+        lost = free.count_lost_keys(usage.keys, free.revision if is_behind else db.revision)
+        more = f"Free pages have about {lost:,} keys that the database lacks, while it has only {usage.keys:,}."
+        later = f"Free pages have revisions up to {free.revision}, but the database ends at {db.revision}."
+        remedy = "keep etcd stopped, and salvage these files with `--rescue`."
+        if lost and (is_behind or free.has_gap_in_tree()):
+            cause = later if is_behind else "It lacks revisions that were never compacted."
+            yield Finding(f"{more} {cause}", "unsafe", True)
+        elif lost:
+            yield Finding(f"{more} Unless they were deleted on purpose, {remedy}", None, True)
+        elif is_behind:
+            cause = "An interrupted write or a restore can cause that."
+            yield Finding(f"{later} {cause} If keys are missing, {remedy}", None, True)
 
 
 def inspect_database(file: BinaryIO, *, is_member: bool) -> Database:

@@ -13,7 +13,6 @@ from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.backend import DbMember, read_db
-from requorum.etcd.storage.bolt_pages import HEAD, has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.startup import Startup
@@ -100,8 +99,6 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
         found = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
             found.add_damage(database.damage, "yes" if is_member and not database.size else "no")
-        elif database.image and not has_both_metas(database.image[:HEAD]):
-            found.add_damage("One meta page is unreadable, so the database may lack its last transaction.", "yes")
         if is_member:
             paths = {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
             _read_wal(
@@ -110,34 +107,15 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
             if found.log:
                 _check_end(found, found.log)
                 _check_startup(found, found.log, paths)
-        try:
-            _check_free_pages(found)
-        except DataError as error:
-            found.add_damage(f"The database cannot be read: {error}.", "no")
+        for one in database.list_findings(found.unapplied_writes or 0):
+            found.may_have_lost_keys |= one.may_have_lost_keys
+            if one.starts:
+                found.add_damage(one.sentence, one.starts)
+            else:
+                found.notes.append(one.sentence)
     except OSError as error:
         raise unreadable(str(error.filename or source.label), error) from None
     return found
-
-
-def _check_free_pages(found: Inspection) -> None:
-    """Warn about a sign of lost keys. Each can have a harmless cause, so only two together count as damage."""
-    database = found.database
-    db, free, usage = database.summary, database.free_pages, database.usage
-    if database.damage or not (db and free and usage):
-        return
-    # etcd writes to free pages while it sends a snapshot, and repeats an interrupted commit from its WAL.
-    is_behind = not database.has_checksum and free.revision > db.revision + (found.unapplied_writes or 0)
-    lost = free.count_lost_keys(usage.keys, free.revision if is_behind else db.revision)
-    found.may_have_lost_keys = is_behind or bool(lost)
-    more = f"Free pages have about {lost:,} keys that the database lacks, while it has only {usage.keys:,}."
-    later = f"Free pages have revisions up to {free.revision}, but the database ends at {db.revision}."
-    remedy = "keep etcd stopped, and salvage these files with `--rescue`."
-    if lost and (is_behind or free.has_gap_in_tree()):
-        found.add_damage(f"{more} {later if is_behind else 'It lacks revisions that were never compacted.'}", "unsafe")
-    elif lost:
-        found.notes.append(f"{more} Unless they were deleted on purpose, {remedy}")
-    elif is_behind:
-        found.notes.append(f"{later} An interrupted write or a restore can cause that. If keys are missing, {remedy}")
 
 
 def _read_wal(found: Inspection, segments: list[tuple[str, Content]]) -> None:
