@@ -55,7 +55,13 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
     add("--rescue", action="store_true", help="read lost keys from the database's pages")
-    add("--prefer", metavar="PATH", default="", type=_label, help="if the members' keys differ, keep those of this one")
+    add(
+        "--prefer",
+        metavar="PATH",
+        default="",
+        type=_label,
+        help="break a tie between members with this one",
+    )
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
     add("--accept-no-auth", action="store_true", help=FLAGS["accept-no-auth"][1])
     add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay with this etcd (default: the one in PATH)")

@@ -27,9 +27,9 @@ class Advice:
         adding = Decisions(accept_loss=accept_loss)
         return invocation.command("recovery", restore=restore, to_revision=str(revision or ""), adding=adding)
 
-    def keeping(self, member: str, database: str, revision: int | None) -> str:
+    def keeping(self, member: str, revision: int | None) -> str:
         """Return the command that keeps the keys of one member, although others differ."""
-        return self.command(revision or "latest", database)
+        return invocation.command("recovery", adding=Decisions(survivor=member))
 
 
 class PathAdvice(Advice):
@@ -49,7 +49,7 @@ class PathAdvice(Advice):
         options += ["--accept-loss"] * accept_loss
         return invocation.subcommand(shlex.join(["salvage", *self._arguments, *options]))
 
-    def keeping(self, member: str, database: str, revision: int | None) -> str:
+    def keeping(self, member: str, revision: int | None) -> str:
         """Return the command that keeps the keys of one input, although others differ."""
         return f"{self.command(revision)} {shlex.quote(f'--prefer={member}')}"
 

@@ -57,11 +57,11 @@ class Disagreement:
 
 
 def compare_keys(
-    copies: Sequence[Copy], are_related: Callable[[Copy, Copy], bool], preferred: str = ""
+    copies: Sequence[Copy], are_related: Callable[[Copy, Copy], bool], preferred: Copy | None = None
 ) -> Disagreement:
     """Compare each related pair at the newest revision that both have reached. Raises DataError and OSError.
 
-    The database with the label `preferred` outvotes every one that differs from it.
+    If no majority decides, `preferred` outvotes the others that take part in a difference.
     """
     differing: dict[tuple[Copy, Copy], set[bytes]] = {pair: set() for pair in permutations(copies, 2)}
     for one, other in combinations(copies, 2):
@@ -82,14 +82,17 @@ def compare_keys(
     def has_lost(one: Copy, other: Copy) -> bool:
         return any(has_majority(other, one, key) for key in differing[one, other])
 
-    outvoted = {one for one, other in disputes if other.label == preferred}
-    outvoted |= {one for one, other in disputes if one.label != preferred and not outvoted and has_lost(one, other)}
+    def is_settled_by(losers: set[Copy]) -> bool:
+        return len(losers) < len(involved) and all(losers.intersection(pair) for pair in disputes)
+
     involved = [one for one in copies if any(one in pair for pair in disputes)]
-    is_settled = len(outvoted) < len(involved) and all(outvoted.intersection(pair) for pair in disputes)
+    outvoted = {one for one, other in disputes if has_lost(one, other)}
+    if not is_settled_by(outvoted):
+        outvoted = {one for one in involved if one is not preferred} if preferred in involved else set()
     return Disagreement(
         tuple(sorted(set().union(*differing.values()))),
         tuple(one.label for one in involved),
-        tuple(one.label for one in involved if one in outvoted and is_settled),
+        tuple(one.label for one in involved if one in outvoted),
     )
 
 

@@ -22,7 +22,5 @@ class Member:
     """It stands for a database without a WAL that the user has named, which may be from before a restore."""
     is_snapshot: bool = False
     """It stands for a snapshot or a backup that the user has named."""
-    is_preferred: bool = False
-    """The user has chosen its keys over those of any member that differs."""
     has_crashed: bool = False
     """etcd crashes on its files although they look intact. Any other base is then preferred."""

@@ -37,12 +37,7 @@ class PathProvider:
 
     def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "", preferred: str = "") -> None:
         self._inputs = {
-            Member(
-                one.label,
-                is_copy=one.wal_dir is None,
-                is_snapshot=one.kind in ("snapshot", "backup"),
-                is_preferred=one.label == preferred,
-            ): one
+            Member(one.label, is_copy=one.wal_dir is None, is_snapshot=one.kind in ("snapshot", "backup")): one
             for one in inputs
         }
         self._cleanup = ExitStack()
@@ -50,7 +45,7 @@ class PathProvider:
         self.members: Sequence[Member] = list(self._inputs)
         self.bases: Bases = _PathBases(self._inputs, self._cleanup)
         self.wals: Wals = _PathWals(self._inputs, self._cleanup)
-        self.advice = advice
+        self.advice, self.preferred = advice, preferred
         release = max((db.cluster_version.rpartition(".")[0] for db in self._summaries.values()), default="")
         self.version = version or (release and f"{release}.99")
 

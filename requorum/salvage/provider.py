@@ -20,6 +20,8 @@ class Provider(Protocol):
     advice: Advice
     version: str
     """The version of the etcd that would replay the entries; empty if it is unknown."""
+    preferred: str
+    """The name of the member whose keys are kept if the members differ and no majority decides; empty for none."""
 
     def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
         """Return how many voters the cluster had, or None if that is unknown, and at most one WAL of each."""

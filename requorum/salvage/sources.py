@@ -86,7 +86,7 @@ class Sources:
         self._given, self._empty = Base.of(given) if given else None, Base()
         self._cleanup = ExitStack()
         self._linker = Linker(self._bases, self._wals, provider.version)
-        self._vote = Vote(provider, self._linker)
+        self._vote = Vote(provider)
         self.highest_revision = max((one.revision for one in self._members), default=0)
         """The highest revision that the files allow clients to have seen. `choose` raises it."""
 

@@ -6,21 +6,21 @@ from contextlib import ExitStack, suppress
 
 from requorum.backups.snapshot_file import FileImage, SnapshotError, unreadable
 from requorum.diagnosis.wording import command, lines
-from requorum.etcd.storage.ancestry import have_common_record
+from requorum.etcd.storage.ancestry import have_common_record, is_produced_by
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
 from requorum.salvage.agreement import Copy, Disagreement, compare_keys
 from requorum.salvage.bases import Base
 from requorum.salvage.member import Member
 from requorum.salvage.provider import Provider
-from requorum.salvage.reach import Linker, may_continue
+from requorum.salvage.reach import may_continue
 
 
 class Vote:
     """Compares the members' intact databases once. The methods raise SnapshotError and LocalDiskFullError."""
 
-    def __init__(self, provider: Provider, linker: Linker) -> None:
-        self._provider, self._linker = provider, linker
+    def __init__(self, provider: Provider) -> None:
+        self._provider = provider
         self._result: Disagreement | None = None
 
     def hold(self) -> Disagreement:
@@ -43,7 +43,7 @@ class Vote:
         found = self.hold()
         if found and not found.outvoted:
             choices = (
-                command(self._provider.advice.keeping(base.owner.name, base.source, target))
+                command(self._provider.advice.keeping(base.owner.name, target))
                 for base in self._provider.bases.own
                 if base.owner and base.source in found.involved
             )
@@ -84,16 +84,15 @@ class Vote:
                     share_wal = copies[one] in ids and copies[other] in ids
                     return share_wal or bool(have_common_record(one.image, other.image))
 
-                preferred = next((base.source for member, base in bases.items() if member.is_preferred), "")
+                preferred = next((one for one in copies if copies[one].name == self._provider.preferred), None)
                 return compare_keys(list(copies), are_related, preferred)
         except OSError as error:
             raise unreadable(str(error.filename or "A database"), error) from None
 
     def _is_refuted(self, base: Base) -> bool:
         """Return whether the WAL contradicts a database. Its checksums outweigh any vote."""
-        for stretch in self._provider.wals.read().current:
-            with suppress(DataError):
-                if may_continue(base, stretch) and (reason := self._linker.find_mismatch(base, stretch)):
-                    base.fault = reason
-                    return True
-        return False
+        with suppress(DataError, OSError), self._provider.bases.file_of(base).open("rb") as file:
+            for stretch in self._provider.wals.read().current:
+                if may_continue(base, stretch) and is_produced_by(FileImage(file), stretch) is False:
+                    base.fault = f"{base.source} has other writes than the WAL {stretch.label}."
+        return bool(base.fault)

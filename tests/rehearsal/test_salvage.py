@@ -260,3 +260,22 @@ def test_single_control_plane_with_lost_writes_and_a_purged_wal_is_rescued(labs:
     print(done.output)
     assert_succeeded(done, "This run will rescue", "The revision was bumped")
     assert_control_plane(lab, objects)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("intact", [2, 1], ids=["a majority agrees", "the operator chooses"])
+def test_members_whose_keys_differ_are_salvaged(lab3: Lab, intact: int) -> None:
+    """No WAL is left to show which value is right."""
+    put(lab3, lab3.hosts[0], b"/balance", b"amount=1000")
+    original = fill(lab3)
+    damage(lab3, "rm -r wal")
+    lab3.run(lab3.hosts[0], "LC_ALL=C sed -i s/amount=1000/amount=9000/ /var/lib/etcd/member/snap/db")
+    if intact == 1:
+        lab3.run(lab3.hosts[2], "truncate -s 0 /var/lib/etcd/member/snap/db")
+    done = run(lab3, "--accept-loss")
+    if intact == 1:
+        choice = ("--survivor", lab3.hosts[1].name)
+        assert_refused(done, "[members-differ]", "1 key: /balance", " ".join(choice))
+        done = run(lab3, *choice, "--accept-loss")
+    assert_succeeded(done, *(["1 key: /balance"] if intact == 2 else []))
+    assert_restored(lab3, original)

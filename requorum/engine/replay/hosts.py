@@ -60,7 +60,7 @@ class HostProvider:
         self.bases: Bases = _HostBases(inventory, remotes, hosts, runs, self._cleanup)
         self.wals: Wals = _HostWals(remotes, hosts, str(inventory.backup.directory), self._cleanup, given_ids)
         self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
-        self.advice = RECOVERY
+        self.advice, self.preferred = RECOVERY, inventory.decisions.survivor
 
     def find_voters(self, log: ClusterLog) -> tuple[int, Sequence[Wal]]:
         """Return the number of voters and their WALs. Every host of the inventory counts as one."""
