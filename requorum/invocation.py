@@ -10,7 +10,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import PurePath
 
@@ -172,6 +172,16 @@ def history_command(prefix: str) -> str:
     """Return the command that lists the deletions with a prefix in this run's cluster."""
     cluster = json.loads(os.environ.get(_CLUSTER, "[]"))
     return subcommand(shlex.join(["history", *(["-i", *cluster] if cluster else []), "--prefix", prefix]))
+
+
+def join(words: Iterable[str]) -> str:
+    """Return words for a shell. `printf` produces those that a terminal cannot show, such as a file name in Latin-1."""
+    return " ".join(shlex.quote(word) if word.isprintable() else _as_printf(word) for word in words)
+
+
+def _as_printf(word: str) -> str:
+    escaped = re.sub(rb"[^\w./]", lambda found: b"\\%03o" % found[0][0], os.fsencode(word))
+    return f"\"$(printf '{escaped.decode()}')\""
 
 
 def subcommand(arguments: str) -> str:

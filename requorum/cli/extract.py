@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import shutil
 import sys
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import Subparsers
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.identity import parse_identity_paths
 
 if TYPE_CHECKING:
@@ -56,12 +58,19 @@ def run(args: argparse.Namespace) -> int:
         location, identities = parse_location(args.backup), parse_identity_paths(args.identity)
     except ValueError as error:
         args.parser.error(str(error))
+    if isinstance(location, Path) and not os.path.lexists(location) and os.access(location.parent, os.X_OK):
+        args.parser.error(f"{args.backup!r} does not exist.")
     if sys.stdout.isatty():
         args.parser.error("The output is binary and may contain keys. Redirect it to a file or a pipe.")
     try:
         with reading(location):
             folder = open_folder(location)
-            folder.names()
+            is_file = isinstance(location, Path) and os.path.isfile(location)
+            if is_file or not any(name.startswith((MANIFEST, SNAPSHOT)) for name in folder.names()):
+                args.parser.error(
+                    f"{args.backup!r} is not a directory from `requorum backup`. "
+                    "To read a snapshot, a data directory or an archive, use `requorum inspect` or `requorum salvage`."
+                )
         return _extract(args, load_backup(folder), identities)
     except SnapshotError as error:
         return _fail(f"[{error.problem.code}] {error.problem.summary}", error.problem.remedy)
@@ -75,7 +84,6 @@ def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, .
     from requorum.backups.format import SavedFile, config_archive
     from requorum.backups.plain_copy import copy_from_backup
     from requorum.engine.backups.configuration import write_for_host
-    from requorum.parsing.backup_names import ENCRYPTED
     from requorum.remote import temp_directory
 
     name = config_archive(args.config) if args.file is None else args.file.removesuffix(ENCRYPTED)

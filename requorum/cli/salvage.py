@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import os
 import re
-import shlex
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -18,12 +17,12 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
 from requorum.decisions import FLAGS, Decisions
 from requorum.parsing.identity import parse_identity_paths
+from requorum.parsing.utf8 import printable
 
 if TYPE_CHECKING:
-    from requorum.etcd.snapshot import Snapshot
     from requorum.problems import Problem
     from requorum.salvage.advice import Advice
-    from requorum.salvage.sources import Replay
+    from requorum.salvage.rebuild import Rebuilt
 
 _DETAILS = """\
 Make the best possible snapshot from data directories, databases, snapshots,
@@ -64,13 +63,13 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     )
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
     add("--accept-no-auth", action="store_true", help=FLAGS["accept-no-auth"][1])
-    add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay with this etcd (default: the one in PATH)")
+    add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay and try with this etcd (default: from PATH)")
     add("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
     add_option(parser)
 
 
 def _label(text: str) -> str:
-    return text.rstrip("/").removeprefix("./")
+    return printable(text.rstrip("/").removeprefix("./"))
 
 
 def _revision(text: str) -> int | None:
@@ -115,14 +114,14 @@ def run(args: argparse.Namespace) -> int:
             check_output(args.output, inputs)
             labels = [one.label for one in inputs]
             if args.prefer and args.prefer not in labels:
-                args.parser.error(f"--prefer: expected one of {shlex.join(labels)}, found {args.prefer!r}.")
+                args.parser.error(f"--prefer: expected one of {invocation.join(labels)}, found {args.prefer!r}.")
             has_begun, into = True, cleanup.enter_context(temp_directory())
             sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else "", args.prefer))
-            chosen, result = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
-            listing = None
+            made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
+            chosen, listing = made.chosen, None
             if chosen.rescue and summarize(chosen.rescue).has_list:
                 listing = cleanup.enter_context(listing_beside(args.output, list_uncertain(chosen.rescue)))
-            args.document["sha256"] = write_output(result, args.output, inputs)
+            args.document["sha256"] = write_output(made.database, args.output, inputs)
             signals.ignore()
     except OutputError as error:
         sys.stderr.write(f"ERROR: {error}\n       Name another file with `-o`. {_UNWRITTEN}\n")
@@ -136,7 +135,8 @@ def run(args: argparse.Namespace) -> int:
         warn("next", error.advice)
         return FAILED
     args.document["uncertain_file"] = str(listing.absolute()) if listing else ""
-    _report(args, chosen, result, sources.highest_revision, [note for one in inputs for note in one.notes])
+    notes = [note for one in inputs for note in one.notes]
+    _report(args, made, etcd.version if etcd else "", sources.highest_revision, notes)
     return 0
 
 
@@ -165,7 +165,15 @@ def _word(path: Path) -> str:
     return f"./{path}" if str(path).startswith(("-", "~")) else str(path)
 
 
-def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest: int, notes: Sequence[str]) -> None:
+def _describe_trial(made: Rebuilt, available: str) -> str:
+    if made.tried_with:
+        return f"etcd {made.tried_with} loaded a copy with this revision and these keys, and accepted a write."
+    wrote = made.database.etcd_version
+    why = f"etcd {available} is older than the data" if available else "no working `etcd` was found in PATH"
+    return f"The snapshot was not tried, because {why}. To try it, name an etcd {wrote or 'program'} with `--etcd`."
+
+
+def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest: int, notes: Sequence[str]) -> None:
     from requorum.audit.stdout import show
     from requorum.audit.text import visible
     from requorum.etcd.bump import MARGIN
@@ -173,8 +181,9 @@ def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest:
     from requorum.plugin.output.layout import labelled, plural
     from requorum.salvage.last_resort import summarize
 
+    chosen, result = made.chosen, made.database
     tool = "ETCDCTL_API=3 etcdctl" if () < release_of(result.etcd_version) < (3, 5) else "etcdutl"
-    restore = f"{tool} snapshot restore {shlex.quote(_word(args.output))} --data-dir restored.etcd"
+    restore = f"{tool} snapshot restore {invocation.join([_word(args.output)])} --data-dir restored.etcd"
     steps = [
         "Stop every old member. Restore on each host, and add its `--name`, `--initial-cluster` and "
         "`--initial-advertise-peer-urls`:"
@@ -195,6 +204,7 @@ def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest:
         *([("rescue", "\n".join(rescued.describe()))] if rescued else []),
         *([("uncertain", f"  {listing}")] if listing else []),
         ("loss", "\n".join(chosen.losses) or "None. The snapshot has every write that these files record."),
+        ("trial", _describe_trial(made, etcd_version)),
         *(("note", text) for text in warnings),
         ("next", "\n".join(steps)),
     ]
@@ -203,4 +213,5 @@ def _report(args: argparse.Namespace, chosen: Replay, result: Snapshot, highest:
     args.document.update(
         losses=chosen.losses, warnings=warnings, bump=bump, rescue=asdict(rescued) if rescued else None
     )
+    args.document.update(tried_with=made.tried_with, cleared_alarms=sorted(made.alarms), quota_bytes=made.quota)
     show(visible("\n".join(labelled(*row) for row in rows)))

@@ -82,7 +82,11 @@ def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
     return [Problem("quota-too-small", facts.name, summary, remedy, decision)] if size >= quota else []
 
 
+def suggest_quota(size: int) -> int:
+    """Return the next power of two that leaves room for half as much data again."""
+    return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
+
+
 def _ask_for_quota(size: int) -> tuple[str, Decisions]:
-    """Return the remedy and its flag: the next power of two that leaves room for half as much data again."""
-    decision = Decisions(quota=max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length()))
+    decision = Decisions(quota=suggest_quota(size))
     return f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", decision

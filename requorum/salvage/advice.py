@@ -47,7 +47,7 @@ class PathAdvice(Advice):
         """Return the command that leads to a revision. Every base is among the paths, so `restore` is not needed."""
         options = ["--rescue"] if revision == RESCUE else ["--to-revision", str(revision)] * bool(revision)
         options += ["--accept-loss"] * accept_loss
-        return invocation.subcommand(shlex.join(["salvage", *self._arguments, *options]))
+        return invocation.subcommand(invocation.join(["salvage", *self._arguments, *options]))
 
     def keeping(self, member: str, revision: int | None) -> str:
         """Return the command that keeps the keys of one input, although others differ."""

@@ -20,19 +20,17 @@ from typing import BinaryIO
 
 from requorum import progress
 from requorum.backups.file_types import BLOCK
-from requorum.backups.snapshot_file import FileImage, SnapshotError
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.changes import sandbox
 from requorum.changes.replay import FLAGS
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import serve_image
-from requorum.etcd.storage.detach import plan_detachment
+from requorum.etcd.storage.detach import edit_file, plan_detachment
 from requorum.etcd.storage.wal.log import Entry
-from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
-from requorum.etcd.versions import release_of
+from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
 from requorum.problems import Problem
 from requorum.remote import temp_directory
 from requorum.salvage.advice import Advice
-from requorum.salvage.sandbox import Sandbox
+from requorum.salvage.sandbox import OF_ONE_BASE, Sandbox
 
 _PEERS = {name: f"unix://{name}:0" for name in PEERS}
 """etcd takes `HOST:PORT` as the name of a socket in its working directory."""
@@ -64,17 +62,27 @@ class LocalSandbox(Sandbox):
         super().__init__("", version, advice)
         self.program = program
 
+    def try_out(self, result: Snapshot) -> None:
+        """Let etcd load a copy of a database, and raise SnapshotError unless it has that revision and accepts a write.
+
+        etcd then deletes every key that it has loaded, so any key that remains is one that it would not serve.
+        """
+        entries = trial_entries(result.consistent_index)
+        try:
+            with temp_directory() as into, progress.task("Try the snapshot in a sandbox"):
+                self.replay(result, entries, result.revision + len(entries), into, key_count=0)
+        except SnapshotError as error:
+            if error.problem.code not in OF_ONE_BASE:
+                raise
+            reason = error.problem.summary.partition("\n")[2] or "It refused a write, or has other keys or revisions."
+            summary = f"A copy of the snapshot does not work with etcd {self.version}.\n{reason}"
+            remedy = f"Add the path of another copy of the data, or {self._advice.alternatives}"
+            raise SnapshotError(Problem("replay-failed", "", summary, remedy)) from None
+
     def _write_log(self, wal: BinaryIO, base: Snapshot | None, entries: Iterable[Entry]) -> SandboxLog:
         return write_sandbox_log(wal, entries, is_restored=False, peers=_PEERS)
 
     def _apply(self, base: Snapshot | None, wal: BinaryIO, log: SandboxLog, seconds: int, to: Path) -> str:
-        if base and release_of(self.version) < release_of(base.etcd_version):
-            summary = (
-                f"{base.label} was written by etcd {base.etcd_version}, but {self.program} is etcd {self.version}."
-            )
-            raise SnapshotError(
-                Problem("snapshot-too-new", "", summary, f"Name an etcd {base.etcd_version} with `--etcd PROGRAM`.")
-            )
         with temp_directory() as work:
             database, segment = work / "member/snap/db", work / "member/wal" / SEGMENT
             for path in (database, segment):
@@ -84,12 +92,12 @@ class LocalSandbox(Sandbox):
                 if base:
                     shutil.copyfile(base.local_path, database)
                     os.truncate(database, base.size - base.size % BLOCK)
-                    _detach(database)
+                    edit_file(database, plan_detachment())
             with progress.task(f"Replay {log.count:,} WAL entries"):
                 errors = self._run(work, sandbox.SECONDS + seconds)
             if not database.exists():
                 raise self._failure(errors)
-            _detach(database)  # before 3.5, a restore would keep the sandbox's peer in the database
+            edit_file(database, plan_detachment())  # before 3.5, a restore would keep the sandbox's peer
             shutil.move(database, to)
         return errors
 
@@ -129,9 +137,3 @@ class LocalSandbox(Sandbox):
 def _environment() -> dict[str, str]:
     """Return an environment without etcd's settings and without proxies."""
     return {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ} | _ENVIRONMENT
-
-
-def _detach(database: Path) -> None:
-    with database.open("r+b") as file:
-        for offset, data in serve_image(plan_detachment(), FileImage(file)):
-            os.pwrite(file.fileno(), data, offset)

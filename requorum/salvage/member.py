@@ -22,5 +22,7 @@ class Member:
     """It stands for a database without a WAL that the user has named, which may be from before a restore."""
     is_snapshot: bool = False
     """It stands for a snapshot or a backup that the user has named."""
+    cluster_version: str = ""
+    """The version that its files record, such as 3.5.0; empty if it is unknown."""
     has_crashed: bool = False
     """etcd crashes on its files although they look intact. Any other base is then preferred."""

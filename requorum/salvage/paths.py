@@ -21,7 +21,7 @@ from requorum.etcd.storage.backend import Db, read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
-from requorum.parsing.utf8 import printable
+from requorum.etcd.storage.writer import read_snapshot_version
 from requorum.remote import temp_directory
 from requorum.remote.temp_dir import is_temporary
 from requorum.salvage.advice import Advice
@@ -37,7 +37,12 @@ class PathProvider:
 
     def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "", preferred: str = "") -> None:
         self._inputs = {
-            Member(one.label, is_copy=one.wal_dir is None, is_snapshot=one.kind in ("snapshot", "backup")): one
+            Member(
+                one.label,
+                is_copy=one.wal_dir is None,
+                is_snapshot=one.kind in ("snapshot", "backup"),
+                cluster_version=_read_cluster_version(one),
+            ): one
             for one in inputs
         }
         self._cleanup = ExitStack()
@@ -46,7 +51,7 @@ class PathProvider:
         self.bases: Bases = _PathBases(self._inputs, self._cleanup)
         self.wals: Wals = _PathWals(self._inputs, self._cleanup)
         self.advice, self.preferred = advice, preferred
-        release = max((db.cluster_version.rpartition(".")[0] for db in self._summaries.values()), default="")
+        release = max((one.cluster_version.rpartition(".")[0] for one in self.members), default="")
         self.version = version or (release and f"{release}.99")
 
     def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
@@ -95,7 +100,7 @@ class _PathBases(Bases):
             received = sorted(one.snap_dir.glob("*.snap.db")) if one.snap_dir else []
             for path in filter(None, (one.database, *received)):
                 name = "db" if path == one.database and is_temporary(path) else path.name
-                label = f"{_label(one, path.parent, 'snap')}/{name}" if one.kind == "member" else one.label
+                label = f"{_label(one, 'snap')}/{name}" if one.kind == "member" else one.label
                 base, self._paths[label] = Base(label, owner=member), path
                 try:
                     found.append(base.with_summary(read_local(path, read_db())))
@@ -147,8 +152,7 @@ class _PathWals(Wals):
         for member, one in self._inputs.items():
             if one.wal_dir is None:
                 continue
-            label = _label(one, one.wal_dir, "wal")
-            snap = _label(one, one.database.parent if one.database else one.snap_dir, "snap")
+            label, snap = _label(one, "wal"), _label(one, "snap")
             try:
                 names = {path.name: path.stat().st_mtime for path in one.wal_dir.iterdir() if NAME.fullmatch(path.name)}
             except OSError as error:
@@ -164,15 +168,25 @@ class _PathWals(Wals):
             raise unreadable(wal.label, error) from None
 
 
-def _label(one: Input, directory: Path | None, name: str) -> str:
-    """Return how messages refer to a directory of an input, which may have been unpacked to a temporary place."""
-    return f"{one.label}/{name}" if directory is None or is_temporary(directory / name) else printable(str(directory))
+def _label(one: Input, name: str) -> str:
+    return one.folders.get(name, f"{one.label}/{name}")
 
 
 def _read_summary(one: Input) -> Db | None:
     with suppress(DataError, OSError):
         return read_local(one.database, read_db()) if one.database else None
     return None
+
+
+def _read_cluster_version(one: Input) -> str:
+    """Return the version in the database or, failing that, in the newest Raft snapshot that has one."""
+    if (db := _read_summary(one)) and db.cluster_version:
+        return db.cluster_version
+    for path in sorted(one.snap_dir.glob("*.snap"), reverse=True) if one.snap_dir else ():
+        with suppress(OSError):
+            if version := read_snapshot_version(path.read_bytes()):
+                return version
+    return ""
 
 
 def _read_conf_states(one: Input) -> list[raft_snapshot.ConfState]:

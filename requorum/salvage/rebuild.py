@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from requorum.backups.snapshot_file import SnapshotError
@@ -15,10 +15,13 @@ from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
 from requorum.salvage.advice import Advice
+from requorum.salvage.alarms import clear_alarms, describe_alarms, find_quota
 from requorum.salvage.inputs import Input
 from requorum.salvage.last_resort import summarize
+from requorum.salvage.local_etcd import LocalSandbox
 from requorum.salvage.paths import PathProvider
-from requorum.salvage.sandbox import OF_ONE_BASE, Sandbox
+from requorum.salvage.release import find_writer
+from requorum.salvage.sandbox import OF_ONE_BASE, require
 from requorum.salvage.sources import Replay, Sources
 
 
@@ -34,45 +37,74 @@ def open_sources(inputs: Sequence[Input], advice: Advice, version: str = "", pre
             raise
 
 
+@dataclass(frozen=True)
+class Rebuilt:
+    """The result of a salvage."""
+
+    chosen: Replay
+    database: Snapshot
+    """The base itself, or a temporary file. It has no alarms."""
+    tried_with: str
+    """The version of the etcd that has loaded a copy and accepted a write; empty if none was available."""
+    alarms: set[str]
+    """The kinds of alarm that were cleared."""
+    quota: int
+    """The quota that the data needs; 0 if there is no reason to name one."""
+
+
 def rebuild(
     sources: Sources,
     target: int | None,
-    etcd: Sandbox | None,
+    etcd: LocalSandbox | None,
     advice: Advice,
     into: Path,
     decided: Decisions,
     *,
     rescue: bool,
-) -> tuple[Replay, Snapshot]:
-    """Return what was replayed and the resulting database, which is the base itself or a file in `into`.
-
-    Raises SnapshotError and LocalDiskFullError.
-    """
+) -> Rebuilt:
+    """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError."""
     chosen = sources.rescue() if rescue else sources.choose(target)
+    failed: list[tuple[str, bool]] = []
     while True:
         chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen)))
         needed = decisions_for(chosen)
         if (decided | needed) != decided:
             raise _undecided(chosen, decided, f"{advice.command(RESCUE if rescue else target)} {needed}")
         chosen = sources.write_rescue(chosen)
-        if chosen.base and not any(map(may_change_data, chosen.entries)):
-            return chosen if chosen.rescue else replace(chosen, wal_label=""), chosen.base
-        wrote = chosen.base.etcd_version if chosen.base else ""
-        if etcd is None:
-            summary = f"The WAL {chosen.wal_label} must be replayed, and no working `etcd` was found in PATH."
-            remedy = f"Install etcd {wrote or 'in the version that the cluster ran'}, or name it with `--etcd PROGRAM`."
-            raise SnapshotError(Problem("etcd-missing", "", summary, remedy))
         try:
-            result = etcd.replay(chosen.base, chosen.entries, chosen.revision, into, chosen.key_count)
+            return _carry_out(chosen, find_writer(chosen, sources._provider), etcd, into)
         except SnapshotError as error:
-            if error.problem.code not in OF_ONE_BASE:
+            attempt = (chosen.base.label if chosen.base else "", bool(chosen.rescue))
+            if error.problem.code not in OF_ONE_BASE or rescue or attempt in failed:
                 raise
+            failed.append(attempt)
             chosen = sources.choose_other(chosen, target, error)
-            continue
+
+
+def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path) -> Rebuilt:
+    """Replay the entries if they change anything, clear the alarms, and try the result."""
+    notes = list(chosen.notes)
+    if chosen.base and not any(map(may_change_data, chosen.entries)):
+        chosen, result = chosen if chosen.rescue else replace(chosen, wal_label=""), chosen.base
+    elif etcd is None:
+        summary = f"The WAL {chosen.wal_label} must be replayed, and no working `etcd` was found in PATH."
+        remedy = f"Install etcd {wrote or 'in the version that the cluster ran'}, or name it with `--etcd PROGRAM`."
+        raise SnapshotError(Problem("etcd-missing", "", summary, remedy))
+    else:
+        require(etcd.check_release(wrote))
+        result = etcd.replay(chosen.base, chosen.entries, chosen.revision, into, chosen.key_count)
         if wrote and release_of(wrote) != release_of(etcd.version):
-            note = f"etcd {etcd.version} replayed data of etcd {wrote}. To stay on {wrote}, name it with `--etcd`."
-            chosen = replace(chosen, notes=(*chosen.notes, note))
-        return chosen, result
+            notes.append(
+                f"etcd {etcd.version} replayed data of etcd {wrote}. To stay on {wrote}, name it with `--etcd`."
+            )
+    result, alarms = clear_alarms(replace(result, etcd_version=wrote), into)
+    alarms.update(chosen.rescue.alarms if chosen.rescue else ())
+    quota, tried_with = find_quota(result, alarms), ""
+    notes += describe_alarms(alarms, quota)
+    if etcd and not etcd.is_older_than(wrote):
+        etcd.try_out(result)
+        tried_with = etcd.version
+    return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota)
 
 
 def decisions_for(chosen: Replay) -> Decisions:

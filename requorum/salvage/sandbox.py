@@ -21,6 +21,7 @@ from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import SandboxLog
+from requorum.etcd.versions import release_of
 from requorum.problems import Problem
 from requorum.remote.recording import recorded_errors
 from requorum.salvage.advice import Advice
@@ -78,6 +79,21 @@ class Sandbox(ABC):
             consistent_index=log.last_index or applied,
             member_ids=log.member_ids.union(base.member_ids if base else ()),
         )
+
+    def is_older_than(self, release: str) -> bool:
+        """Return whether this etcd is known to be older than a release."""
+        return () < release_of(self.version) < release_of(release)
+
+    def check_release(self, wrote: str) -> list[Problem]:
+        """Return a problem if this etcd is older than the release that wrote the data."""
+        summary = (
+            f"etcd {wrote} wrote this data, but the WAL would be replayed with etcd {self.version}. "
+            "An older release silently drops what it does not know, such as passwords."
+        )
+        remedy = (
+            f"Install etcd {wrote} on every host." if self._host else f"Name an etcd {wrote} with `--etcd PROGRAM`."
+        )
+        return [Problem("snapshot-too-new", self._host, summary, remedy)] if self.is_older_than(wrote) else []
 
     def check_result(self, result: Snapshot, revision: int, key_count: int | None) -> list[Problem]:
         """Return a problem if the result of a replay differs from the prediction."""

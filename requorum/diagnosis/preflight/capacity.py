@@ -29,7 +29,7 @@ LARGE_BYTES = 100_000_000
 """From this size on, loading, sending or comparing a database takes seconds or more."""
 LOAD_BYTES_PER_SECOND = 5_000_000
 """The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
-_DEFAULT_QUOTA = 2 << 30
+DEFAULT_QUOTA = 2 << 30
 _LARGEST_ADVISED_QUOTA = 8 << 30
 _UNLIMITED = 1 << 63
 """A negative quota disables the limit."""
@@ -254,4 +254,4 @@ def running_quota(facts: HostFacts) -> int | None:
 
 def _parse_quota(text: str) -> int:
     quota = int(text) if re.fullmatch(r"-?\d+", text) else 0
-    return _UNLIMITED if quota < 0 else quota or _DEFAULT_QUOTA
+    return _UNLIMITED if quota < 0 else quota or DEFAULT_QUOTA

@@ -88,6 +88,7 @@ def _member_of(facts: HostFacts) -> Member:
         revision=status.revision if status else 0,
         is_restored=facts.restored_by is not None,
         is_forced=facts.forced_by is not None,
+        cluster_version=data.db.cluster_version if data and data.db else "",
         has_crashed=data is not None
         and data.is_damaged
         and not data.error

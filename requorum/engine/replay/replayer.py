@@ -26,11 +26,12 @@ from requorum.remote.temp_dir import CONTROL_NODE_LABEL
 from requorum.rescued import UNCERTAIN_KEYS
 from requorum.salvage.advice import RECOVERY, Advice
 from requorum.salvage.last_resort import list_uncertain, summarize
+from requorum.salvage.release import find_writer
 from requorum.salvage.rescue.result import Rescue
 from requorum.salvage.sandbox import OF_ONE_BASE
 from requorum.salvage.sources import Replay, Sources
 
-_OF_ONE_HOST = ("replay-no-space", "replay-no-memory", "etcd-missing")
+_OF_ONE_HOST = ("replay-no-space", "replay-no-memory", "etcd-missing", "snapshot-too-new")
 """The problems after which another host is tried."""
 
 
@@ -83,7 +84,7 @@ class Replayer:
         sources, chosen, asked = pending
         self._run.lock_all_hosts()
         try:
-            result = self._replay(chosen)
+            result = self._replay(chosen, find_writer(chosen, sources._provider))
         except SnapshotError as error:
             if error.problem.code in OF_ONE_BASE:
                 self._try_other_base(sources, chosen, asked, error)
@@ -135,7 +136,8 @@ class Replayer:
             self.carry_out()
 
     def _adopt(self, sources: Sources, chosen: Replay, asked: Replayed) -> Snapshot:
-        predicted = self._predict(sources.write_rescue(chosen), asked, sources.highest_revision)
+        chosen = sources.write_rescue(chosen)
+        predicted = self._predict(chosen, asked, sources.highest_revision)
         if chosen.rescue:  # There is no other base to try, so the restore's own trial is enough.
             return replace(predicted, uncertain_file=self._list_uncertain(chosen.rescue))
         self._pending = (sources, chosen, asked) if _needs_etcd(chosen) or not asked.restore else None
@@ -186,7 +188,7 @@ class Replayer:
             last_index=chosen.last_index,
             member_ids=tuple(sorted(members)),
             losses=chosen.loss_summary if is_summed_up else losses,
-            keys_hash=base.live_hash if base and chosen.rescue else 0,
+            keys_hash=base.live_hash if base and (chosen.rescue or chosen.is_rewound) else 0,
             rescued=summarize(chosen.rescue) if chosen.rescue else None,
         )
         snapshot = replace(
@@ -215,7 +217,7 @@ class Replayer:
             modified_at=None,
         )
 
-    def _replay(self, chosen: Replay) -> Snapshot:
+    def _replay(self, chosen: Replay, wrote: str) -> Snapshot:
         """Replay on the first host that has room. The base's own host comes first, because it needs no upload."""
         run, errors = self._run, []
         first = (chosen.base and chosen.base.origin_host) or chosen.host
@@ -232,6 +234,7 @@ class Replayer:
                         into,
                         key_count=chosen.key_count,
                         advice=self._advice,
+                        wrote=wrote,
                     )
                 except SnapshotError as error:
                     if error.problem.code not in _OF_ONE_HOST:

@@ -42,16 +42,22 @@ def replay(
     *,
     key_count: int | None = None,
     advice: Advice = RECOVERY,
+    wrote: str = "",
 ) -> Snapshot:
-    """Run `Sandbox.replay` on a host, which keeps the copies in `backup_directory`."""
+    """Run `Sandbox.replay` on a host, which keeps the copies in `backup_directory`.
+
+    `wrote` is the release that wrote the entries. An older etcd is refused.
+    """
     require(check_sandbox(facts, "replays the WAL"))
-    return _HostSandbox(remote, facts, backup_directory, advice).replay(base, entries, revision, into, key_count)
+    return _HostSandbox(remote, facts, backup_directory, advice, wrote).replay(base, entries, revision, into, key_count)
 
 
 class _HostSandbox(Sandbox):
-    def __init__(self, remote: Remote, facts: HostFacts, parent: PurePosixPath, advice: Advice) -> None:
+    def __init__(
+        self, remote: Remote, facts: HostFacts, parent: PurePosixPath, advice: Advice, wrote: str = ""
+    ) -> None:
         super().__init__(facts.name, facts.machine.etcd_version, advice)
-        self._remote, self._facts, self._parent = remote, facts, parent
+        self._remote, self._facts, self._parent, self._wrote = remote, facts, parent, wrote
 
     def _write_log(self, wal: BinaryIO, base: Snapshot | None, entries: Iterable[Entry]) -> SandboxLog:
         return write_sandbox_log(wal, entries, is_restored=base is not None)
@@ -90,6 +96,7 @@ class _HostSandbox(Sandbox):
         remote, facts = self._remote, self._facts
         with sandbox_programs(remote, facts) as (current, adapt):
             self.version = current.machine.etcd_version
+            require(self.check_release(self._wrote))
             if base:
                 require(check_versions(base, [current]))
                 Upload(remote, base, work).send()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
@@ -75,14 +74,14 @@ def advise(
     def salvage(group: Sequence[Inspection], *more: str) -> str:
         # A path that also contains another history is replaced by the members in it.
         others = {one.source.given for one in inputs if not any(one is own for own in group)}
-        paths = dict.fromkeys(one.source.label if one.source.given in others else one.source.given for one in group)
+        paths = dict.fromkeys(one.source.place if one.source.given in others else one.source.given for one in group)
         keys = [word for path in identities for word in ("--identity", invocation.key_file(path))]
         return invocation.subcommand(
-            shlex.join(["salvage", *map(_argument, paths), *more, *keys, "-o", _unused_name()])
+            invocation.join(["salvage", *map(_argument, paths), *more, *keys, "-o", _unused_name()])
         )
 
     if comparison.is_shared is False:
-        is_packed = any(one.source.given.is_file() and str(one.source.given) != one.source.label for one in inputs)
+        is_packed = any(one.source.given.is_file() and one.source.given != one.source.place for one in inputs)
         text = "Choose the history to keep, and make a snapshot of it:"
         return "If an archive has several histories, unpack it first. " * is_packed + text, list(
             map(salvage, comparison.histories)
@@ -103,7 +102,7 @@ def advise(
         usage = inputs[0].database.usage
         if usage and any(prefix.text.startswith(KUBERNETES_PREFIXES) for prefix in usage.largest):
             command += ["--bump-revision", str(MARGIN), "--mark-compacted"]  # or its clients keep stale caches
-        return "Restore it with your distribution's command, or with:", [shlex.join(command)]
+        return "Restore it with your distribution's command, or with:", [invocation.join(command)]
     return "To make a snapshot that etcd can restore:", [salvage(inputs)]
 
 

@@ -12,6 +12,7 @@ from typing import Literal
 import bcrypt
 
 from requorum.etcd.storage.auth_store import ROOT, AuthStore, read_auth_store
+from requorum.etcd.storage.backend import ALARMS
 from requorum.etcd.storage.mvcc import CORRUPT, MAX_LEASE_SECONDS, Keyspace
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import encode, encode_field, parse
@@ -78,6 +79,11 @@ class ClusterState:
             return
         for items in [whole.buckets[name] if whole else {}, *(one.loose_items.get(name, {}) for one in trees)]:
             self.buckets[name] = items | self.buckets[name]
+
+    @property
+    def alarms(self) -> frozenset[str]:
+        """The kinds of alarm that are raised."""
+        return frozenset(ALARMS[kind] for _, kind in self._alarms if kind in ALARMS)
 
     @property
     def _users(self) -> AuthStore:

@@ -89,6 +89,7 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         losses=tuple(dict.fromkeys(losses)),
         notes=tuple(notes),
         write=partial(outcome.write, index),
+        alarms=state.alarms,
     )
 
 

@@ -62,6 +62,8 @@ class Rescue:
     """What was left out or repaired without loss, in sentences."""
     write: Callable[[Path], None] = field(repr=False, compare=False)
     """Writes the result as a snapshot with a checksum. The WAL must still be open. Raises OSError and DataError."""
+    alarms: frozenset[str] = frozenset()
+    """The kinds of alarm that were raised. The result has none."""
 
     @property
     def key_count(self) -> int:

@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from typing import BinaryIO
 
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.etcd.storage.protobuf import encode, parse
+from requorum.etcd.storage.auth_store import ROOT
+from requorum.etcd.storage.protobuf import encode, encode_field, parse
 from requorum.etcd.storage.wal.conf_change import CONF_CHANGE, KINDS, read_changes
 from requorum.etcd.storage.wal.log import METADATA, SNAPSHOT, Entry
 from requorum.etcd.storage.wal.segment import CRC, ENTRY, crc32c, encode_record, state_record
@@ -27,7 +28,7 @@ PEERS = {"absent": "http://127.0.0.1:2381", NAME: "http://127.0.0.1:2380"}
 """The absent voter is added first, so that the sandbox is never the only one."""
 
 _TERM = 1
-_ALARM, _AUTHENTICATE = 10, 1012
+_PUT, _DELETE, _ALARM, _HEADER, _AUTHENTICATE = 4, 5, 10, 100, 1012
 _ABOUT_THE_CLUSTER = frozenset((2, 1300, 1301, 1302, 9900))
 """The fields of v2 requests, and of those about versions and members' attributes. None of them changes a v3 key."""
 
@@ -61,6 +62,15 @@ def may_change_data(entry: Entry) -> bool:
 
 def _is_replayed(entry: Entry) -> bool:
     return not entry.type and bool(entry.data) and _ABOUT_THE_CLUSTER.isdisjoint(parse(entry.data).repeated)
+
+
+def trial_entries(applied: int) -> list[Entry]:
+    """Return the entries with which root writes a key and then deletes all keys. Each adds one revision."""
+    header = encode_field(
+        _HEADER, encode(0, ROOT.encode(), 1 << 62)
+    )  # etcd accepts any revision of users that is not old
+    requests = (encode_field(_PUT, encode(b"trial")), encode_field(_DELETE, encode(b"\0", b"\0")))
+    return [Entry(index, _TERM, 0, one + header) for index, one in enumerate(requests, applied + 1)]
 
 
 def write_sandbox_log(
