@@ -86,7 +86,7 @@ def generate(etcd: Etcd, folder: Path, seed: str, objects: int = 2000, *, compre
         shutil.rmtree(unfinished, ignore_errors=True)
     with single_member(etcd, folder / "running", f"--snapshot-count={steps}") as cluster:
         [member] = cluster.members
-        load = _Load(member.client(60), random.Random(seed), objects, compressible)
+        load = Load(member.client(60), random.Random(seed), objects, compressible)
         load.fill()
         load.work(steps)  # Free pages may keep these writes, which the WAL will not have.
         first_segment = _finish_segment(member)
@@ -139,7 +139,7 @@ def _put(key: bytes, value: bytes, lease: int = 0) -> dict[str, Any]:
     return {"request_put": {"key": b64(key), "value": b64(value), "lease": lease}}
 
 
-class _Load:
+class Load:
     """Many objects that seldom change, a few busy ones, and events that disappear with their leases."""
 
     def __init__(self, client: Client, rng: random.Random, objects: int, compressible: bool) -> None:
