@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 
@@ -28,7 +29,8 @@ def judge(tmp_path_factory):
         command = [sys.executable, "-m", "tests.tail.random_damage", *folders, *options]
         return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
 
-    return run
+    yield run
+    shutil.rmtree(members)
 
 
 def test_etcd_agrees_about_a_sample_of_images(judge, seed):
