@@ -42,5 +42,8 @@ def describe_alarms(alarms: Collection[str], quota: int) -> list[str]:
         )
     if quota:
         default = "is enough" if quota <= DEFAULT_QUOTA else "is too small"
-        notes.append(f"Start etcd with `--quota-backend-bytes={quota}` ({size(quota)}) or more. Its default {default}.")
+        notes.append(
+            f"To leave room for writes, the data needs a `--quota-backend-bytes` of {quota} ({size(quota)}) or more. "
+            f"etcd's default quota {default}."
+        )
     return notes

@@ -22,6 +22,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
 from requorum.etcd.storage.writer import read_snapshot_version
+from requorum.etcd.versions import release_of
 from requorum.remote import temp_directory
 from requorum.remote.temp_dir import is_temporary
 from requorum.salvage.advice import Advice
@@ -33,7 +34,7 @@ from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 
 class PathProvider:
-    """The files of some inputs. Without a `version`, the newest patch of the release that wrote them is assumed."""
+    """The files of some inputs. Unless `version` can replay them, the newest patch of their release is assumed."""
 
     def __init__(self, inputs: Sequence[Input], advice: Advice, version: str = "", preferred: str = "") -> None:
         self._inputs = {
@@ -52,7 +53,7 @@ class PathProvider:
         self.wals: Wals = _PathWals(self._inputs, self._cleanup)
         self.advice, self.preferred = advice, preferred
         release = max((one.cluster_version.rpartition(".")[0] for one in self.members), default="")
-        self.version = version or (release and f"{release}.99")
+        self.version = version if release_of(version) >= release_of(release) else f"{release}.99"
 
     def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
         """Return the number of voters and their WALs. A learner's WAL, or a second copy of one, does not count."""

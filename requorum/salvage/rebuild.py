@@ -64,7 +64,7 @@ def rebuild(
 ) -> Rebuilt:
     """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError."""
     chosen = sources.rescue() if rescue else sources.choose(target)
-    failed: list[tuple[str, bool]] = []
+    failed: list[str] = []
     while True:
         chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen)))
         needed = decisions_for(chosen)
@@ -74,10 +74,13 @@ def rebuild(
         try:
             return _carry_out(chosen, find_writer(chosen, sources._provider), etcd, into)
         except SnapshotError as error:
-            attempt = (chosen.base.label if chosen.base else "", bool(chosen.rescue))
-            if error.problem.code not in OF_ONE_BASE or rescue or attempt in failed:
+            base = chosen.base.label if chosen.base else ""
+            if error.problem.code not in OF_ONE_BASE or base in failed:
                 raise
-            failed.append(attempt)
+            if chosen.rescue:
+                remedy = lines(error.problem.remedy, chosen.alternative)
+                raise SnapshotError(replace(error.problem, remedy=remedy)) from None
+            failed.append(base)
             chosen = sources.choose_other(chosen, target, error)
 
 

@@ -107,7 +107,13 @@ def stop_and_read_wal(member: Member) -> list[Entry]:
 
 
 def replayed(
-    etcd: Etcd, folder: Path, base: Snapshot | None, entries: list[Entry], revision: int, error: int = 0
+    etcd: Etcd,
+    folder: Path,
+    base: Snapshot | None,
+    entries: list[Entry],
+    revision: int,
+    error: int = 0,
+    wrote: str = "",
 ) -> Snapshot:
     """Replay up to a revision. `error` is added to the predicted number of keys."""
     timeline = read_timeline(Path(base.local_path).read_bytes() if base else None, entries, etcd.version)
@@ -118,7 +124,7 @@ def replayed(
     existed = backups.exists()
     try:
         keys = timeline.keys_at(revision) + error
-        return replay(host, facts, PurePosixPath(backups), base, wanted, revision, folder, key_count=keys)
+        return replay(host, facts, PurePosixPath(backups), base, wanted, revision, folder, key_count=keys, wrote=wrote)
     finally:
         assert not any(backups.iterdir()) if existed else not backups.parent.exists()
 
@@ -153,6 +159,13 @@ def test_random_writes_are_replayed_to_each_revision(etcds: list[Etcd], seed: st
     bump = rng.choice((0, BUMP)) if capabilities(etcd.version).bumps_revision else 0
     with restored(etcd, result, folder / "restored", bump) as member:
         assert compare(result, member, bump)[0] == matches(result)
+
+
+def test_a_host_with_an_older_etcd_does_not_replay(etcds: list[Etcd], folder: Path) -> None:
+    with pytest.raises(SnapshotError) as raised:
+        replayed(etcds[0], folder, None, [Entry(1, 1, 0, b"\x22\x03\x0a\x01k")], 2, wrote="3.99")
+    assert raised.value.problem.code == "snapshot-too-new"
+    assert "etcd 3.99" in raised.value.problem.remedy
 
 
 @pytest.mark.full

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,10 +20,14 @@ from typing import Any
 
 import pytest
 
+from requorum.etcd.storage.requests import read_request
+from requorum.etcd.storage.wal.remains import read_remains
+from requorum.etcd.storage.writer import read_releases, read_snapshot_version
+from requorum.etcd.versions import release_of
 from requorum.salvage.last_resort import list_uncertain
 from requorum.salvage.rescue.result import UncertainKey
 from tests.database_damage import damage
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 
 NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.
@@ -38,7 +43,7 @@ sys.exit(main())"""
 
 def etcdctl(member: Member, *words: str) -> str:
     command = [member.etcd.folder / "etcdctl", f"--endpoints=127.0.0.1:{member.client_port}", *words]
-    return subprocess.check_output(command, env={"ETCDCTL_API": "3"}, text=True, timeout=60)
+    return subprocess.check_output(command, env={"ETCDCTL_API": "3"}, input="password\n", text=True, timeout=60)
 
 
 def keys_of(member: Member) -> list[dict[str, Any]]:
@@ -60,6 +65,12 @@ class Home:
 
     def run(self, line: str) -> dict[str, Any]:
         return json.loads(self.start(line).communicate(timeout=120)[0])
+
+    def copy(self, name: str, to: str, *without: str) -> Path:
+        copy = shutil.copytree(self.path / name, self.path / to, ignore=shutil.ignore_patterns(*without))
+        for one in (copy, *copy.rglob("*")):
+            os.chown(one, NOBODY, NOBODY)
+        return copy
 
     def files(self) -> dict[Path, int]:
         return {one: one.stat().st_mtime_ns for one in self.path.rglob("*") if not one.is_dir()}
@@ -102,42 +113,58 @@ def home(etcds: list[Etcd]) -> Iterator[Home]:
         yield Home(path, etcd, keys)
 
 
+@pytest.fixture(scope="module")
+def alarmed(home: Home) -> Path:
+    """Return a data directory with both kinds of alarm."""
+    with Cluster.of(home.etcd, home.path / "alarms", 1) as cluster:
+        [member] = cluster.members
+        for key in "ab":
+            etcdctl(member, "put", key, "x")
+        for kind in ("NOSPACE", "CORRUPT"):
+            member.client().call("maintenance/alarm", action="ACTIVATE", memberID=1, alarm=kind)
+        assert member.process
+        member.process.terminate()
+        member.process.wait()
+        return Path(shutil.move(member.data, home.path / "alarmed"))
+
+
+@contextmanager
+def restored(etcd: Etcd, snapshot: Path, folder: Path) -> Iterator[Member]:
+    [member] = Cluster.of(etcd, folder, 1).members
+    tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.folder / name).exists())
+    flags = f"--name m0 --initial-cluster m0={member.peer} --initial-advertise-peer-urls {member.peer}".split()
+    command = [tool, "snapshot", "restore", snapshot, "--data-dir", member.data, *flags]
+    subprocess.run(command, env={"ETCDCTL_API": "3"}, check=True)
+    try:
+        member.start([member])
+        until("the restored member", lambda: is_listening(member))
+        yield member
+    finally:
+        member.kill()
+
+
+def is_listening(member: Member) -> bool:
+    try:
+        return "leader" in member.client().call("maintenance/status")
+    except BUSY as error:
+        return "user name is empty" in str(error)
+
+
 def test_etcd_serves_every_key_from_a_damaged_wal(home: Home, tmp_path: Path) -> None:
     before, output = home.files(), home.path / "all.db"
     found = home.run("salvage damaged -o all.db --etcd ./etcd")
     assert (found["exit"], found["losses"]) == (0, [])
     assert found["bump"] >= 10**9
+    assert found["tried_with"] == home.etcd.version
     assert any("is damaged" in text for text in found["warnings"])
     assert output.stat().st_mode & 0o777 == 0o600
     assert home.files() == before | {output: output.stat().st_mtime_ns}
-    cluster = Cluster.of(home.etcd, tmp_path, 1)
-    [member] = cluster.members
-    tool = next(path for name in ("etcdutl", "etcdctl") if (path := home.etcd.folder / name).exists())
-    flags = f"--name m0 --initial-cluster m0={member.peer} --initial-advertise-peer-urls {member.peer}".split()
-    subprocess.run([tool, "snapshot", "restore", output, "--data-dir", member.data, *flags], check=True)
-    try:
-        member.start([member])
-        assert (
-            json.loads(
-                etcdctl(
-                    member,
-                    "--dial-timeout=30s",
-                    "--command-timeout=30s",
-                    "--user=root:secret",
-                    "lease",
-                    "timetolive",
-                    "32",
-                    "-w",
-                    "json",
-                )
-            )["granted-ttl"]
-            == 600
-        )
+    with restored(home.etcd, output, tmp_path) as member:
+        lease = etcdctl(member, "--user=root:secret", "lease", "timetolive", "32", "-w", "json")
+        assert json.loads(lease)["granted-ttl"] == 600
         assert keys_of(member) == home.keys
         with pytest.raises(ValueError, match="user name is empty"):
             member.client().call("kv/range", key=b64(b"a"))
-    finally:
-        member.kill()
 
 
 def test_inspect_advises_a_bump_for_kubernetes(home: Home) -> None:
@@ -145,7 +172,8 @@ def test_inspect_advises_a_bump_for_kubernetes(home: Home) -> None:
 
 
 def test_only_a_replay_needs_etcd(home: Home) -> None:
-    assert home.run("salvage data -o intact.db")["keys"] == len(home.keys)
+    found = home.run("salvage data -o intact.db")
+    assert (found["keys"], found["tried_with"]) == (len(home.keys), "")
     assert home.run("salvage damaged -o none.db")["codes"] == ["etcd-missing"]
 
 
@@ -240,6 +268,81 @@ def test_a_rescue_lists_its_uncertain_keys(home: Home) -> None:
     assert listing.read_text().count("\n/registry/") == found["rescue"]["listed"]
     assert "# Records may be missing from revision" in listing.read_text()
     assert "value-" not in listing.read_text()
+
+
+@pytest.mark.parametrize("way", ["base", "replay", "rescue", "earlier"])
+def test_alarms_are_cleared_in_the_result_only(home: Home, alarmed: Path, way: str, tmp_path: Path) -> None:
+    data = home.copy(alarmed.name, f"alarmed-{way}")
+    if way == "replay":
+        (data / "member/snap/db").unlink()
+    if way == "earlier":
+        shutil.rmtree(data / "member/wal")
+    options = {"rescue": "--rescue", "earlier": "--to-revision 2"}.get(way, "")
+    before, output = home.files(), home.path / f"{way}.db"
+    found = home.run(f"salvage {data.name} -o {output.name} --etcd ./etcd --accept-loss {options}")
+    assert (found["cleared_alarms"], found["quota_bytes"]) == (["CORRUPT", "NOSPACE"], 64 << 20)
+    assert home.files() == before | {output: output.stat().st_mtime_ns}
+    with restored(home.etcd, output, tmp_path) as member:
+        assert etcdctl(member, "put", "new", "x") == "OK\n"
+
+
+def test_a_snapshot_on_which_etcd_refuses_a_write_is_not_written(home: Home) -> None:
+    """Only etcd notices that root has lost its role."""
+    data = home.copy("data", "no-root", "wal")
+    database = data / "member/snap/db"
+    database.write_bytes(database.read_bytes().replace(b"\x1a\x04root", b"\x1a\x04ruut"))
+    before = home.files()
+    found = home.run("salvage no-root -o no-root.db --etcd ./etcd --accept-loss")
+    assert (found["codes"], home.files()) == (["replay-failed"], before)
+    assert "refused a write" in found["message"]
+    home.copy("data/member/wal", "no-root/member/wal")
+    found = home.run("salvage no-root -o no-root.db --etcd ./etcd")
+    assert (found["base"], found["keys"], found["tried_with"]) == ("", len(home.keys), home.etcd.version)
+
+
+def test_an_older_etcd_neither_replays_nor_tries(home: Home) -> None:
+    fake = home.path / "old-etcd"
+    fake.write_text("#!/bin/sh\necho etcd Version: 3.2.0\n")
+    fake.chmod(0o755)
+    home.copy("data", "only-wal", "db")
+    for name in ("only-wal", "damaged"):
+        found = home.run(f"salvage {name} -o none.db --etcd ./old-etcd")
+        assert found["codes"] == ["snapshot-too-new"]
+        assert f"etcd {home.etcd.version[:3]} " in found["next"][0]
+    assert home.run("salvage data -o untried.db --etcd ./old-etcd")["tried_with"] == ""
+
+
+def test_each_file_shows_the_release_that_wrote_it(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1, "--snapshot-count=5") as cluster:
+            [member] = cluster.members
+            for line in ("user add a:b", "user passwd a --interactive=false", *["put a b"] * 12):
+                etcdctl(member, *line.split())
+            until("a Raft snapshot", lambda data=member.data: any(data.glob("member/snap/*.snap")))
+            cluster.kill()
+            snap, [wal] = max(member.data.glob("member/snap/*.snap")), member.data.glob("member/wal/*.wal")
+            release, [entries] = release_of(etcd.version), read_remains("", [(wal.name, wal.read_bytes())]).stretches
+            assert release_of(read_snapshot_version(snap.read_bytes())) == release
+            assert read_releases(entries)[0] == release
+            about_users = [one for one in entries if not one.type and getattr(read_request(one.data), "body", b"")]
+            assert [read_releases([one])[1] for one in about_users] == [(3, 5) if release >= (3, 5) else ()] * 2
+
+
+def test_paths_in_an_archive_are_complete(home: Home) -> None:
+    shutil.make_archive(f"{home.path}/packed", "tar", home.path, "damaged")
+    found = home.run("salvage packed.tar -o packed.db --etcd ./etcd")
+    assert (found["base"], found["wal"]) == ("packed.tar/damaged/member/snap/db", "packed.tar/damaged/member/wal")
+
+
+def test_advised_commands_work_for_a_name_in_latin_1(home: Home) -> None:
+    name = os.fsdecode(b"caf\xe9 'a'%s")
+    home.copy("data", name)
+    inspected = home.run(f"inspect {shlex.quote(name)}")["next"][0]
+    [deletion] = home.run(f"history {shlex.quote(name)}")["deletions"]
+    for line in (inspected, deletion["command"]):
+        script = f'requorum() {{ test -d "$2/member"; }}; {line}'
+        assert line.isprintable()
+        assert subprocess.run(["sh", "-c", script], cwd=home.path, check=False).returncode == 0
 
 
 def test_verify_points_to_inspect(home: Home) -> None:

@@ -197,6 +197,14 @@ def test_extract_writes_only_a_verified_file(encrypted: Path, tmp_path: Path, ca
     assert capfdbinary.readouterr().out == b""
 
 
+@pytest.mark.parametrize("name", ["copies/a.db", "copies", "missing"])
+def test_extract_calls_anything_but_a_backup_wrong_input(tmp_path: Path, capsys, name: str) -> None:
+    write(tmp_path / "copies/a.db", GOOD)
+    with pytest.raises(SystemExit, match="4"):
+        cli.main(["extract", str(tmp_path / name), "--file", "snapshot.db"])
+    assert "disk" not in capsys.readouterr().err
+
+
 def test_a_configuration_returns_to_its_paths_and_starts_no_pod(tmp_path: Path) -> None:
     for name in ("SHA256SUMS", "ca/ca.key", "other-files/etc/default/etcd", f"other-files{KUBEADM.manifest}"):
         write(tmp_path / "copy" / name, b"content").chmod(0o640)
