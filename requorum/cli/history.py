@@ -17,7 +17,7 @@ from requorum.cli.salvage import advice_for, refuse
 from requorum.parsing.identity import parse_identity_paths
 
 _DETAILS = """\
-Show the revisions that the members' WALs and the snapshots can restore, and
+Show the revisions that the WALs, databases and snapshots can restore, and
 the largest deletions, each with the commands that undo it.
 Needs no quorum, changes nothing, and prints no values."""
 _EXAMPLES = """\

@@ -31,14 +31,17 @@ class Replayed:
     wal: str = ""
     """Empty if there was nothing to replay."""
     last_index: int = 0
-    """The last Raft index that the result includes. Like `member_ids`, it refers to the original cluster."""
+    """The last Raft index that the result includes. Like `member_ids`, it refers to the original cluster.
+
+    It is 0 if the revision was taken from the past of the base.
+    """
     member_ids: tuple[int, ...] = ()
     losses: tuple[str, ...] = ()
     """What is or may be lost, in full sentences."""
     rescued: Rescued | None = None
     """Set if the keys come from a rescue. `base` then names the databases that it has read."""
     keys_hash: int = 0
-    """For a rescue, the `live_hash` of the result."""
+    """For a rescue or a revision in the past of the base, the `live_hash` of the result."""
 
     @property
     def target(self) -> int | None:
@@ -61,7 +64,7 @@ class Replayed:
         if self.rescued:  # A serving member's index advances even without writes.
             content = (self.keys_hash, self.rescued.auth, self.member_ids, revision)
             return hashlib.sha256(repr(content).encode()).hexdigest()
-        parts = (self.restore_sha256 or self.base, self.member_ids, self.last_index, revision)
+        parts = (self.restore_sha256 or self.base, self.member_ids, self.last_index or self.keys_hash, revision)
         return hashlib.sha256(repr(parts).encode()).hexdigest()
 
 

@@ -215,8 +215,8 @@ class SalvageProcedure(RestoreProcedure):
     def snapshot_hash(self) -> str:
         """For a replay, a hash of what it is made from. The file's own differs from run to run."""
         restore = self._restore
-        if restore and restore.replayed and (restore.replayed.wal or restore.replayed.rescued):
-            return restore.replayed.digest(restore.revision)
+        if restore and (made := restore.replayed) and (made.wal or made.rescued or made.keys_hash):
+            return made.digest(restore.revision)
         return super().snapshot_hash
 
     def placeholders(self) -> Iterator[tuple[str, str]]:

@@ -40,7 +40,8 @@ class Reach:
         """
         if self.is_current or not any(revision in one.timeline for one in preferred):
             return ""
-        return self.selector.source if self.selector and self.selector.revision <= revision else None
+        base = self.selector
+        return base.source if base and (base is self.base or base.revision <= revision) else None
 
     @property
     def base_label(self) -> str:
@@ -76,31 +77,35 @@ class Linker:
 
     def __init__(self, bases: Bases, wals: Wals, version: str) -> None:
         self._bases, self._wals, self._version = bases, wals, version
-        self._timelines: dict[tuple[Base, str, int], Timeline] = {}
+        self._timelines: dict[tuple[Base, str, int, bool], Timeline] = {}
         self.mismatches: dict[Base, str] = {}
         """Why a base could not be linked, as a sentence."""
 
-    def link(self, base: Base, stretch: Stretch, others: Sequence[Base], *, is_current: bool = True) -> Reach | None:
+    def link(
+        self, base: Base, stretch: Stretch, others: Sequence[Base], *, is_current: bool = True, with_past: bool = False
+    ) -> Reach | None:
         """Return what a base reaches with a stretch, which may be empty; None if they do not belong together.
 
         The result is checked against the revisions of the `others` that lie within the stretch.
+        `with_past` adds the revisions inside the base, for which all of its keys are loaded.
         """
         if not self._bases.verify(base):
             return None
-        if not stretch:
-            return Reach(base, stretch, self._timeline(base, stretch), is_current)
         try:
+            if not stretch:
+                return Reach(base, stretch, self._timeline(base, stretch, with_past), is_current)
             if reason := self.find_mismatch(base, stretch):
                 self.mismatches.setdefault(base, reason)
                 return None
             later = [one for one in others if one.index > base.index and may_continue(one, stretch)]
             entries = _before_bump(base, stretch.between(base.index + 1, stretch.last), later)
-            reach = Reach(base, entries, self._timeline(base, entries), is_current)
+            reach = Reach(base, entries, self._timeline(base, entries, with_past), is_current)
             for other in later:
                 self._require_agreement(reach, other, stretch)
         except DataError as error:
             onto = base.source or "an empty database"
-            self.mismatches.setdefault(base, f"The WAL {stretch.label} cannot be replayed onto {onto}: {error}.")
+            what = f"The WAL {stretch.label} cannot be replayed onto {onto}" if stretch else f"{onto} cannot be read"
+            self.mismatches.setdefault(base, f"{what}: {error}.")
             return None
         self.mismatches.pop(base, None)
         return reach
@@ -125,18 +130,18 @@ class Linker:
                 return ""
         return f"{base.source} and the WAL {stretch.label} have no write in common, so their histories may differ."
 
-    def _timeline(self, base: Base, entries: Stretch) -> Timeline:
-        if not entries and base.snapshot:
-            return Timeline(base.revision, base.index, [base.index], [0], [base.snapshot.key_count], (), ())
-        key = (base, entries.label, len(entries))
+    def _timeline(self, base: Base, entries: Stretch, with_past: bool) -> Timeline:
+        if not entries and not with_past and base.snapshot:
+            return Timeline(base.revision, base.revision, [base.index], [0], [base.snapshot.key_count], (), ())
+        key = (base, entries.label, len(entries), with_past)
         if key not in self._timelines:
             with _opened(base, "Load the database's keys") as image:
-                self._timelines[key] = read_timeline(image, entries, self._version)
+                self._timelines[key] = read_timeline(image, entries, self._version, with_past=with_past)
         return self._timelines[key]
 
     def _require_agreement(self, reach: Reach, other: Base, stretch: Stretch) -> None:
         """Raise DataError if a database of this WAL has another revision at its index than the timeline."""
-        expected = reach.timeline.first_revision + bisect_left(reach.timeline.indexes, other.index)
+        expected = reach.timeline.base_revision + bisect_left(reach.timeline.indexes, other.index)
         if other.index > reach.last_index or other.revision == expected:
             return
         if not any(_is_next_to(other, wal) for wal in self._wals.holders_of(stretch)):

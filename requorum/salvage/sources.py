@@ -3,7 +3,7 @@
 The search widens only as far as it must: the newest segments of the members' WALs, then all of them, then old copies. Old
 copies of a WAL are used only for a revision that is given by number, because "latest" means the members' own history.
 S3 is asked last, and only if a backup there could improve the result. If that still loses writes and a database is
-damaged, a rescue of its pages is compared with it.
+damaged, a rescue of its pages is compared with it. A revision that no WAL leads to is taken from the past of a later base.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ import math
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from functools import cached_property, partial
 
-from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.ancestry import count_writes
@@ -22,7 +23,7 @@ from requorum.etcd.storage.timeline import Timeline
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, temp_directory
-from requorum.salvage import findings, last_resort
+from requorum.salvage import findings, last_resort, rewind
 from requorum.salvage.advice import Advice
 from requorum.salvage.bases import Base
 from requorum.salvage.provider import Provider
@@ -60,6 +61,8 @@ class Replay:
     """If this is set, there are no entries, and no base until `Sources.write_rescue` has made it."""
     alternative: str = ""
     """If there is a choice between a rescue and intact data, the one that was not taken, with its command."""
+    is_rewound: bool = False
+    """The revision is in the past of the base. `Sources.write_rescue` replaces the base with that revision."""
 
     @property
     def loss_summary(self) -> tuple[str, ...]:
@@ -85,6 +88,8 @@ class Sources:
         self._bases, self._wals, self._advice = provider.bases, provider.wals, provider.advice
         self._given, self._empty = Base.of(given) if given else None, Base()
         self._cleanup = ExitStack()
+        self._unlinked = ""
+        """Why no WAL continues the given snapshot, if `reachable` has found that."""
         self._linker = Linker(self._bases, self._wals, provider.version)
         self._vote = Vote(provider)
         self.highest_revision = max((one.revision for one in self._members), default=0)
@@ -123,7 +128,7 @@ class Sources:
         self._vote.hold()
         found = last_resort.plan_from(self._provider, [self._given] if self._given else self._backups(log))
         revision, index = found.revision, found.last_index
-        timeline = Timeline(revision, index, [index], [found.last_term], [found.key_count], (), ())
+        timeline = Timeline(revision, revision, [index], [found.last_term], [found.key_count], (), ())
         self.highest_revision = max(
             self.highest_revision, found.highest_revision, revision + max(0, log.last_index - index)
         )
@@ -143,18 +148,26 @@ class Sources:
         )
 
     def write_rescue(self, chosen: Replay) -> Replay:
-        """Return a rescue with its verified result as the base, and any other replay as it is. Raises like `choose`."""
-        if chosen.rescue is None:
+        """Return a rescue or a rewind with its verified result as the base, and any other replay as it is.
+
+        Raises like `choose`.
+        """
+        if chosen.rescue:
+            write, label = chosen.rescue.write, ", ".join(chosen.rescue.used)
+        elif chosen.base and chosen.is_rewound:
+            write, label = partial(rewind.write_rewound, chosen.base, chosen.revision), chosen.base.label
+        else:
             return chosen
         with ExitStack() as copy:
-            path = copy.enter_context(temp_directory()) / "rescued.db"
+            path = copy.enter_context(temp_directory()) / "written.db"
             try:
-                chosen.rescue.write(path)
+                write(path)
             except DataError as error:
-                raise last_resort.failure(error, self._advice) from None
-            result = read_file(path, "The result of the rescue")
+                failure = last_resort.failure(error, self._advice) if chosen.rescue else damaged(label, str(error))
+                raise failure from None
+            result = read_file(path, f"made from {label}")
             self._cleanup.push(copy.pop_all())
-        return replace(chosen, base=replace(result, label=", ".join(chosen.rescue.used), modified_at=None))
+        return replace(chosen, base=replace(result, label=label, modified_at=None))
 
     def _backups(self, log: ClusterLog) -> list[Base]:
         self._bases.add_bucket()
@@ -207,14 +220,14 @@ class Sources:
             if self._given or not self._bases.add_bucket():
                 raise
         else:
-            is_best = chosen.is_current and (target is not None or not chosen.may_lose)
+            is_best = chosen.is_current and not chosen.is_rewound and (target is not None or not chosen.may_lose)
             if is_best or self._given or not self._bases.add_bucket():
                 return chosen
         return self._choose(target)
 
     def describe_skipped(self) -> list[str]:
         """Return a sentence for each place or file that the search for a base could not use."""
-        faults = [] if self._given else [base.fault for base in self._bases.copies]
+        faults = [self._unlinked] if self._given else [base.fault for base in (*self._bases.copies, *self._serving)]
         return [*dict.fromkeys(filter(None, faults)), *self._describe_unread()]
 
     def describe_damage(self) -> list[str]:
@@ -261,6 +274,10 @@ class Sources:
         if reach is None and target is not None:
             log = self._wals.read(with_old=True)
             reach = self._search(log, bases, target)
+        if target is not None and not (reach and reach.is_current):
+            later = [base for base in self._candidates() if base.revision > target] + self._serving
+            past = self._search(log, [base for base in later if base.compacted <= target], target, in_past=True)
+            reach = past if reach is None or (past and past.is_current) else reach
         if reach is None or (target is None and self._newer_copy(log, reach)):
             raise self._refusal(log, target, reach)
         if target is None:
@@ -292,21 +309,23 @@ class Sources:
     def exclude(self, snapshot: Snapshot, reason: str) -> None:
         """Never choose this base again, for example because etcd has failed on it. `reason` is a sentence."""
         for base in self._known():
-            if base.snapshot is snapshot:
+            if base.snapshot and base.snapshot.label == snapshot.label:
                 base.fault = reason
 
     def reachable(self) -> list[Reach]:
         """Return the ranges of revisions that can be reached, those of the members' own history first.
 
-        Raises SnapshotError if no WAL continues the given snapshot, and LocalDiskFullError.
+        Raises SnapshotError and LocalDiskFullError.
         """
         if self._given is None:
             self._bases.add_bucket()
-        bases = self._candidates()
+        bases = self._candidates() + self._serving
         log = self._wals.read(self._given.index if self._given else 0, with_old=True)
         found = self._widest(log, bases)
         if self._given and not found:
-            raise self._refusal(log, None, None)
+            problem = findings.explain_unlinked(self._given, log, self._linker.mismatches.get(self._given, ""))
+            self._unlinked = problem.summary
+            return self._link_given(is_current=problem.code == "wal-gap", with_past=True)
         return found
 
     def later_writes(self) -> tuple[str, int] | None:
@@ -330,6 +349,18 @@ class Sources:
     def _candidates(self) -> list[Base]:
         return [self._given] if self._given else _usable(self._discovered())
 
+    @cached_property
+    def _serving(self) -> list[Base]:
+        """The database of the first member that serves, if it may be used. Only its past is, because it keeps changing."""
+        own = [] if self._given else self._bases.own
+        return [base for base in own if base.is_in_use and not base.fault and base.source.endswith("/db")][:1]
+
+    def _link_given(self, *, is_current: bool = False, with_past: bool) -> list[Reach]:
+        """Return what the given snapshot reaches without a WAL."""
+        base = self._given
+        found = base and self._linker.link(base, Stretch(), (), is_current=is_current, with_past=with_past)
+        return [found] if found else []
+
     def _require_member_data(self) -> None:
         if not any(base.revision > 1 for base in self._bases.own) and not self._wals.read(math.inf).members:
             raise _nothing_to_replay(self._advice, [base.fault for base in self._bases.own])
@@ -337,34 +368,41 @@ class Sources:
     def _pairs(self, log: ClusterLog, bases: Sequence[Base]) -> Iterator[tuple[Base, Stretch]]:
         """Yield the bases with the stretches that may continue them, best first. A member's database may stand alone."""
         newest = sorted(bases, key=lambda base: (not (base.owner and base.owner.has_crashed), base.index), reverse=True)
-        pairs = [(base, one) for one in log.current for base in newest if may_continue(base, one)]
+        at_rest = [base for base in newest if not base.is_in_use]
+        pairs = [(base, one) for one in log.current for base in at_rest if may_continue(base, one)]
         strangers = {wal.member.name for wal in log.strangers}
         alone = [base for base in newest if base.owner and base.owner.name not in strangers and base.revision > 1]
-        pairs += [(base, Stretch()) for base in alone if _may_belong(base, log)]
+        pairs += [(base, Stretch()) for base in alone if base.is_in_use or _may_belong(base, log)]
         pairs.sort(key=lambda pair: pair[1].last if pair[1] else pair[0].index, reverse=True)
         yield from sorted(pairs, key=lambda pair: not pair[1] and any(map(pair[0].precedes_restore_of, alone)))
-        yield from ((base, one) for one in log.former for base in newest if may_continue(base, one))
+        yield from ((base, one) for one in log.former for base in at_rest if may_continue(base, one))
 
-    def _search(self, log: ClusterLog, bases: Sequence[Base], target: int | None) -> Reach | None:
+    def _search(
+        self, log: ClusterLog, bases: Sequence[Base], target: int | None, *, in_past: bool = False
+    ) -> Reach | None:
         too_short: set[Stretch] = set()
-        partial: list[Reach] = []  # those that end at a bump
-        for base, stretch in self._pairs(log, bases):
+        before_bump: list[Reach] = []
+        pairs = list(self._pairs(log, bases))
+        if in_past:  # The oldest base of a WAL has the longest past, and the users and leases that are closest to it.
+            pairs.sort(key=lambda pair: (pair[1] in log.former, not pair[1], pair[0].index if pair[1] else 0))
+        for base, stretch in pairs:
             highest = base.revision + (stretch.last - base.index if stretch else 0)
             if stretch in too_short or (target is not None and target > highest):
                 continue
-            reach = self._linker.link(base, stretch, self._known(), is_current=stretch not in log.former)
+            is_current = stretch not in log.former
+            reach = self._linker.link(base, stretch, self._known(), is_current=is_current, with_past=in_past)
             if reach is None or reach.timeline.last_revision == 1:
                 continue
             is_whole = not stretch or reach.last_index == stretch.last
             if is_whole if target is None else target in reach.timeline:
-                return max([reach, *partial], key=lambda one: one.last_index)
+                return max([reach, *before_bump], key=lambda one: one.last_index)
             if is_whole:
                 too_short.add(stretch)
             elif target is None:
-                partial.append(reach)
-        if self._given and self._given.revision == target:
-            return self._linker.link(self._given, Stretch(), (), is_current=False)
-        return max(partial, key=lambda one: one.last_index, default=None)
+                before_bump.append(reach)
+        if self._given in bases and target is not None:
+            return next((one for one in self._link_given(with_past=in_past) if target in one.timeline), None)
+        return max(before_bump, key=lambda one: one.last_index, default=None)
 
     def _widest(self, log: ClusterLog, bases: Sequence[Base]) -> list[Reach]:
         """Return what each stretch reaches from its oldest base, and any later database that stands alone."""
@@ -375,9 +413,10 @@ class Sources:
         for stretch, some in by_stretch.items():
             covered, at = -1, len(found)
             for base in sorted(some, key=lambda base: base.index):
-                if base.index <= covered or (not stretch and any(base.revision in one.timeline for one in found)):
+                if base.index <= covered or (not stretch and any(_covers(one, base) for one in found)):
                     continue
-                if reach := self._linker.link(base, stretch, self._known(), is_current=stretch not in log.former):
+                is_current = stretch not in log.former
+                if reach := self._linker.link(base, stretch, self._known(), is_current=is_current, with_past=True):
                     if not reach.is_current and any(_overlap(reach, one) for one in found[:at]):
                         reach = replace(reach, selector=self._find_selector(reach, stretch, some, log))
                     found.insert(at, reach)
@@ -430,18 +469,21 @@ class Sources:
             notes.append(f"{base.source} has no checksum, so a damaged value in it may go unnoticed.")
         if losses and revision == timeline.last_revision:
             notes += self._describe_unread()
+        if is_rewound := revision < base.revision or base.is_in_use:
+            notes.append(rewind.NOT_REWOUND)
         return Replay(
             base=base.snapshot,
             wal_label=entries.label,
             host=hosts[0].name if hosts else "",
             entries=entries,
-            last_index=timeline.index_at(revision),
+            last_index=0 if is_rewound else timeline.index_at(revision),
             last_term=timeline.term_at(revision),
             revision=revision,
             key_count=timeline.keys_at(revision),
             losses=losses,
             notes=tuple(notes),
             is_current=reach.is_current,
+            is_rewound=is_rewound,
         )
 
     def _refusal(self, log: ClusterLog, target: int | None, reach: Reach | None) -> SnapshotError:
@@ -450,7 +492,10 @@ class Sources:
         if target is None and not (self._given or log.current or reach):
             return _nothing_to_replay(self._advice, damage)
         everything = self._wals.read(with_old=True)
-        reaches = self._widest(everything, self._candidates())
+        reaches = self._widest(everything, self._candidates() + (self._serving if target else []))
+        damage += (base.fault for base in self._serving if base.fault)
+        if self._given and target and target < self._given.revision:
+            reaches = reaches or self._link_given(with_past=True)
         alone = self._given or self._newer_copy(log, reach)
         if target is not None and reaches:
             start = f" from {self._given.source}" if self._given else ""
@@ -475,6 +520,10 @@ class Sources:
 
 def _usable(bases: Sequence[Base]) -> list[Base]:
     return [base for base in bases if not base.fault and not base.is_in_use]
+
+
+def _covers(reach: Reach, base: Base) -> bool:
+    return max(1, base.compacted) in reach.timeline and base.revision in reach.timeline
 
 
 def _overlap(one: Reach, other: Reach) -> bool:

@@ -80,7 +80,7 @@ def read_database(data: bytes) -> bool:
             lambda: backend.serve_image(plan_detachment(), image),
             lambda: predict(image, pending, pending[-1].index, VERSION),
             lambda: read_digests(image, (), VERSION),
-            lambda: group_deletions(read_timeline(image, ())),
+            lambda: group_deletions(read_timeline(image, (), with_past=True)),
             lambda: ancestry.have_common_record(image, DATABASE),
         )
 

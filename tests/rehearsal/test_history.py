@@ -12,8 +12,18 @@ import pytest
 from lab import Lab, kubernetes
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
-from tests.rehearsal.restores import assert_succeeded
-from tests.rehearsal.runbook_runs import run_installed
+from tests.rehearsal.restores import (
+    KEYS,
+    LATE_KEY,
+    assert_restored,
+    assert_succeeded,
+    back_up,
+    fill,
+    keys_of,
+    kill_after,
+    put,
+)
+from tests.rehearsal.runbook_runs import run, run_installed
 
 pytestmark = pytest.mark.full
 
@@ -29,7 +39,16 @@ def _undo(lab: Lab, directory: Path, deleted: str, *options: str) -> list[str]:
     [command] = re.findall(
         rf"^deleted +{deleted}.*\n(?:.+\n)*?.*?requorum (.*--to-revision.*)$", done.output, re.MULTILINE
     )
+    return _arguments(lab, command)
+
+
+def _arguments(lab: Lab, command: str) -> list[str]:
     return [word for word in shlex.split(command) if word not in ("-i", str(lab.inventory_path))]
+
+
+def _forget_old_data(lab: Lab) -> None:
+    moved_aside = f"find {lab.record.spec.data_dir} -mindepth 1 -maxdepth 1 ! -name member"
+    lab.run(lab.hosts[0], f"rm -rf /backup/* $({moved_aside})")
 
 
 def test_a_deleted_namespace_comes_back_with_its_objects(labs: Labs, tmp_path: Path) -> None:
@@ -54,3 +73,45 @@ def test_a_deleted_namespace_comes_back_with_its_objects(labs: Labs, tmp_path: P
     assert_succeeded(done, "3 of 3 members")
     assert_control_plane(lab, kept, later)
     assert kubectl(listing) == original
+
+
+def test_a_deletion_that_no_wal_has_is_undone(labs: Labs, tmp_path: Path) -> None:
+    """After a restore, only the databases have the deletion: first that of the serving member, and then the backup's."""
+    lab = labs(members=1)
+    original, [host] = fill(lab), lab.hosts
+    lab.etcdctl(host, "del", "--prefix", KEYS.decode())
+    restore = ("--restore", str(back_up(lab, tmp_path / "backups")))
+    assert_succeeded(run(lab, *restore, "--accept-loss"))
+    _forget_old_data(lab)
+
+    _, *arguments = _undo(lab, tmp_path, r"\d+ keys with the prefix")
+    planned = run(lab, "--plan", *arguments)
+    assert "history inside the base" in planned.flat
+    put(lab, host, LATE_KEY, b"written after the plan")
+    approved = (*arguments, "--plan-file", str(planned.folder))
+    kill_after(lab, "MoveAside", *approved)
+    assert_succeeded(run(lab, *approved))
+    assert_restored(lab, original)
+
+    _forget_old_data(lab)
+    put(lab, host, LATE_KEY, b"unwanted")
+    assert_succeeded(run_installed(lab, VENV, tmp_path, *_undo(lab, tmp_path, r"\d+ keys with the prefix", *restore)))
+    assert_restored(lab, original)
+
+
+def test_an_undelete_finds_compacted_keys_in_the_past_of_a_backup(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(members=1)
+    original, [host] = fill(lab), lab.hosts
+    lab.etcdctl(host, "del", "--prefix", KEYS.decode())
+    assert_succeeded(run(lab, "--restore", str(back_up(lab, tmp_path / "backups")), "--accept-loss"))
+    _forget_old_data(lab)
+    revision = put(lab, host, b"later", b"x")
+    lab.etcdctl(host, "snapshot", "save", "/backup/nightly.db")
+    lab.etcdctl(host, "compact", "--physical", str(revision))
+
+    listed = run_installed(lab, VENV, tmp_path, "history", "--limit", "1").output
+    [command] = re.findall(r"requorum (.*--from-revision.*)", listed)
+    done = run_installed(lab, VENV, tmp_path, *_arguments(lab, command))
+    assert done.exit == 0, done.output
+    wanted = {key: one.value for key, one in original.keys.items()}
+    assert {key: one.value for key, one in keys_of(lab, host).items()} == wanted

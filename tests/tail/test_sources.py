@@ -179,7 +179,8 @@ def test_a_given_snapshot_is_continued_only_by_its_own_history(recorded: list[Re
             assert sources.later_writes()[1] >= one.states[-1][0] - one.snapshot.revision
         assert one.foreign.member_ids == one.snapshot.member_ids
         assert hosts.refusal(None, one.foreign).code == "wal-other-history"
-        assert "For revision 3, run" in hosts.refusal(3, one.snapshot).remedy
+        earlier = hosts.choose(one.snapshot.revision - 1, one.snapshot)
+        assert (earlier.base, earlier.is_rewound) == (one.snapshot, True)
 
 
 def test_an_excluded_base_is_not_chosen_again(recorded: list[Recorded], tmp_path: Path) -> None:

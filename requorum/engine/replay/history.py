@@ -75,7 +75,7 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
 
 
 def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
-    """Read the WALs among local files. Raises SnapshotError and LocalDiskFullError."""
+    """Read the databases and WALs among local files. Raises SnapshotError and LocalDiskFullError."""
     with open_sources(inputs, advice) as sources:
         reaches = sources.reachable()
         skipped = [*(note for one in inputs for note in one.notes), *sources.describe_damage()]
@@ -85,6 +85,8 @@ def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
 
 
 def _no_revision(advice: Advice) -> Problem:
-    summary = "No WAL with writes was found that reaches back to the cluster's first entry, or to a snapshot or backup."
+    summary = (
+        "No usable database with writes was found, and no WAL that reaches back to the first entry or to a snapshot."
+    )
     remedy = f"If you have a snapshot of this cluster in another place, name it {advice.naming}."
     return Problem("revision-unreachable", "", summary, remedy)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.backups.snapshot_file import SnapshotError, read_local
+from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot
 from requorum.engine.snapshots.search import search_backups, search_bucket, search_host
 from requorum.engine.snapshots.source import SnapshotSource
@@ -30,7 +30,7 @@ from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.salvage.advice import RECOVERY
-from requorum.salvage.bases import Base, Bases, read_copy
+from requorum.salvage.bases import Base, Bases
 from requorum.salvage.member import Member
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 
@@ -115,7 +115,7 @@ class _HostBases(Bases):
     def own(self) -> list[Base]:
         """The members' own databases, including damaged ones."""
         with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
-            return [base for bases in pool.map(self._read_own, self._hosts) for base in bases]
+            return [base for bases in pool.map(self._summarize_own, self._hosts) for base in bases]
 
     @cached_property
     def copies(self) -> list[Base]:
@@ -146,7 +146,25 @@ class _HostBases(Bases):
         ]
 
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
-        return read_copy(self._own_file(base), base.source) if base.owner else self._fetch_copy(base, copy)
+        if base.owner:
+            return self._fetch_snapshot(base.owner.name, base.source, copy)
+        return self._fetch_copy(base, copy)
+
+    def _fetch_snapshot(self, host: str, source: str, copy: ExitStack) -> Snapshot | str:
+        """Ask a serving member for its database, because a copy of the file could be torn."""
+        try:
+            path, directory = source.removeprefix(f"{host}:"), copy.enter_context(temp_directory())
+            found = read_file(fetch_database(self._remotes[host], path, directory, is_serving=True), source)
+            if found.has_checksum:
+                return replace(found, modified_at=None)
+        except LocalDiskFullError:
+            raise
+        except (RemoteError, DataError, SnapshotError):
+            pass
+        return (
+            f"{host} did not send a complete snapshot, so the history inside its database was not read. "
+            "Save one with `requorum backup`, and name it with `--restore`."
+        )
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         facts = next(one for one in self._hosts if one.name == member.name)
@@ -157,7 +175,7 @@ class _HostBases(Bases):
         except (DataError, RemoteError, OSError):
             return False
 
-    def _read_own(self, facts: HostFacts) -> list[Base]:
+    def _summarize_own(self, facts: HostFacts) -> list[Base]:
         snap = facts.conf.snap_dir
         script = f"ls {shlex.quote(snap)}/ 2>/dev/null | grep -Ex 'db|[0-9a-f]{{16}}[.]snap[.]db' || true"
         try:

@@ -24,6 +24,7 @@ from requorum.etcd.storage.startup import Startup, is_self_contained
 from requorum.etcd.storage.wal.log import Entry, Log
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
+from requorum.facts.shell import CTL
 from requorum.facts.state.database import read_database
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory, transfer
 from requorum.remote.client import BULK_BYTES
@@ -257,13 +258,23 @@ def _require_snapshot_applied(files: _MemberFiles, log: Log, applied: int, commi
         )
 
 
-def fetch_database(remote: Remote, path: str, directory: Path) -> Path:
+_SNAPSHOT = f"""{CTL}
+snapshot() {{  # etcdctl writes only to a file, so a link leads into the pipe. It then fails to sync, after it has sent all.
+  local links
+  links=$(mktemp -d) && ln -s /dev/fd/3 "$links/db.part" || return
+  {{ PATIENCE=24h ctl snapshot save "$links/db" 3>&1 > /dev/null 2>&1 < /dev/null; rm -rf "$links"; }} | send
+}}"""
+
+
+def fetch_database(remote: Remote, path: str, directory: Path, *, is_serving: bool = False) -> Path:
     """Download a whole database into a local directory, and return its path.
 
+    A member that serves is asked for a snapshot, which takes no room on its host. Only the checksum shows that it is complete.
     Raises RemoteError, and DataError if what arrived cannot be decompressed.
     """
     image, quoted = directory / "db", shlex.quote(path)
-    script = f'{transfer.SEND}\nrq_watch_read "Fetch the database" "$(stat -Lc %s {quoted})" send < {quoted}'
+    functions, send = (_SNAPSHOT, "snapshot") if is_serving else ("", f"send < {quoted}")
+    script = f'{transfer.SEND}{functions}\nrq_watch_read "Fetch the database" "$(stat -Lc %s {quoted})" {send}'
     remote.fetch(with_watch(script), image, seconds=wal_cache.STALL_SECONDS, size=BULK_BYTES)
     try:
         transfer.decode(image)

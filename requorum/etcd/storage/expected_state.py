@@ -7,7 +7,7 @@ import gzip
 import hashlib
 import json
 import zlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
@@ -122,28 +122,25 @@ def read_keyspace(image: Image, wanted: Callable[[bytes], bool]) -> Keyspace:
 
 def load_keys(image: Image, store: Keyspace) -> None:
     """Fill an empty store with the keys and leases of a database. Raises DataError."""
-    meta = newest_meta(image[:HEAD])
-    buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
+    buckets = read_buckets(image)
+    store.leases.update(int.from_bytes(item, "big", signed=True) for item, _ in buckets.get(b"lease", ()))
     earlier = 0
-    for _, item, value in scan(image, meta, buckets[b"key"]) if b"key" in buckets else ():
+    for item, value in buckets.get(b"key", ()):
         main, tombstone = revision_of(item)
         if not earlier <= main <= store.revision:
             raise DataError(f"expected revisions in order up to {store.revision}, found {main} after {earlier}")
         earlier = main
         found = parse(value)
-        key = found.bytes(1)
-        if not key:  # the empty record left by `snapshot restore --bump-revision`, invisible to clients
-            continue
-        if tombstone:
-            store.keys.pop(key, None)
-            store.values.pop(key, None)
-            continue
-        lease = signed(found.number(6))
-        store.keys[key] = Key(found.number(2), main, found.number(4), lease)
-        if store.wants_value(key):
-            store.values[key] = found.bytes(5)
-    for _, item, _ in scan(image, meta, buckets[b"lease"]) if b"lease" in buckets else ():
-        store.leases.add(int.from_bytes(item, "big", signed=True))
+        name, key = found.bytes(1), Key(found.number(2), main, found.number(4), signed(found.number(6)))
+        # `snapshot restore --bump-revision` leaves a record without a name, which clients do not see.
+        store.load_record(main, name, key if name and not tombstone else None, found.bytes(5))
+
+
+def read_buckets(image: Image) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
+    """Return the keys and values of each bucket. They are read on demand, which raises DataError for damage."""
+    meta = newest_meta(image[:HEAD])
+    buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
+    return {name: (item[1:] for item in scan(image, meta, one)) for name, one in buckets.items()}
 
 
 WITH_LEASES = "--keys-only --sort-by=VALUE"

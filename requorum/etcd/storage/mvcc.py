@@ -60,6 +60,16 @@ class Keyspace:
     _order: KeyOrder | None = field(default=None, init=False, repr=False, compare=False)
     _attached: dict[int, set[bytes]] | None = field(default=None, init=False, repr=False, compare=False)
 
+    def load_record(self, revision: int, name: bytes, key: Key | None, value: bytes) -> None:
+        """Add the next record of a database. `key` is None for a deletion."""
+        if key is None:
+            self.keys.pop(name, None)
+            self.values.pop(name, None)
+        else:
+            self.keys[name] = key
+            if self.wants_value(name):
+                self.values[name] = value
+
     def keys_of(self, lease: int) -> list[bytes]:
         """Return the keys that are attached to a lease."""
         if self._attached is None:

@@ -2,21 +2,22 @@
 
 Invariant: revision N means the last moment at that revision, which is after every entry before the one that makes N+1.
 An entry raises the revision by at most one, so every revision from the first to the last can be reached.
+The revisions before that of the base are its past: it has all of their records, back to its last compaction.
 """
 
 from __future__ import annotations
 
 from array import array
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
 from dataclasses import dataclass, field
 
 from requorum import progress
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
-from requorum.etcd.storage.backend import buckets_of, read_image
-from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
-from requorum.etcd.storage.bolt_reader import Image, scan
+from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import empty_keyspace, load_keys
+from requorum.etcd.storage.expected_state import empty_keyspace, load_keys, read_buckets
 from requorum.etcd.storage.kubernetes_objects import container_of, is_terminating
 from requorum.etcd.storage.mvcc import Key, KeyRange, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
@@ -36,7 +37,7 @@ class Deletion:
     created: int
     """The create_revision of the newest of them."""
     by_lease: bool
-    """Their lease expired or was revoked."""
+    """Their lease expired or was revoked. A base does not record that, so in its past this is inferred."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +54,10 @@ class Timeline:
     """The revisions that a base and the entries after it can reach. The methods raise ValueError for any other."""
 
     first_revision: int
+    base_revision: int
     """The revision of the base; 1 without a base."""
-    base_index: int
-    """The consistent index of the base; 0 without a base."""
     indexes: Sequence[int] = field(repr=False)
+    """Like `terms`, this begins at `base_revision`."""
     terms: Sequence[int] = field(repr=False)
     key_counts: Sequence[int] = field(repr=False)
     deletions: tuple[Deletion, ...] = field(repr=False)
@@ -65,22 +66,26 @@ class Timeline:
     @property
     def last_revision(self) -> int:
         """The revision after the last entry."""
-        return self.first_revision + len(self.indexes) - 1
+        return self.base_revision + len(self.indexes) - 1
 
     def __contains__(self, revision: int) -> bool:
         return self.first_revision <= revision <= self.last_revision
 
     def index_at(self, revision: int) -> int:
-        """Return the index of the last entry at a revision. It is `base_index` if there is nothing to replay."""
-        return self.indexes[self._position(revision)]
+        """Return the index of the last entry at a revision. It is 0 in the base's past, where it is unknown."""
+        return self._of_entry(self.indexes, revision)
 
     def term_at(self, revision: int) -> int:
-        """Return the term of that entry; 0 if it is the base's, and the base does not record it."""
-        return self.terms[self._position(revision)]
+        """Return the term of that entry; 0 if it is unknown."""
+        return self._of_entry(self.terms, revision)
 
     def keys_at(self, revision: int) -> int:
         """Return how many keys exist at a revision."""
         return self.key_counts[self._position(revision)]
+
+    def _of_entry(self, values: Sequence[int], revision: int) -> int:
+        at = self._position(revision) - self._position(self.base_revision)
+        return values[at] if at >= 0 else 0
 
     def _position(self, revision: int) -> int:
         if revision not in self:
@@ -90,24 +95,25 @@ class Timeline:
         return revision - self.first_revision
 
 
-def read_timeline(image: Image | None, entries: Iterable[Entry], version: str = "") -> Timeline:
+def read_timeline(
+    image: Image | None, entries: Iterable[Entry], version: str = "", *, with_past: bool = False
+) -> Timeline:
     """Return the timeline of a base and a WAL. Raises DataError for a gap, damage or an unknown request.
 
     Args:
         image: The base database, or None if the entries begin with the first one of an empty cluster.
         entries: The entries in order. They are iterated twice, and those that the base has applied are skipped.
         version: The version of the etcd that applies them.
+        with_past: Begin at the base's last compaction, instead of at its newest revision.
     """
     db = None if image is None else read_image(image)
     applied = (db.consistent_index or 0) if db else 0
     is_compared, total = _compared_keys(entry for entry in entries if entry.index > applied)
     empty = empty_keyspace(db, is_compared) if db else Keyspace(1, 0, {})
     store = _Recorder(empty.revision, empty.compacted, _PackedKeys(), alarms=empty.alarms, wants_value=is_compared)
-    if image is not None:
-        store.load(image)
+    store.load(image, max(1, empty.compacted) if with_past else empty.revision)
     gate = Gate(store, db.auth if db else None, capabilities(version or NEWEST_REHEARSED), _users_and_roles(image))
     indexes, terms = array("Q", [applied]), array("Q", [(db.term or 0) if db else 0])
-    key_counts = array("Q", [len(store.keys)])
     with progress.task("Find the revisions in the WAL", total=total, unit="entries") as task:
         for index, entry in enumerate((one for one in entries if one.index > applied), applied + 1):
             if entry.index != index:
@@ -120,9 +126,9 @@ def read_timeline(image: Image | None, entries: Iterable[Entry], version: str = 
             else:
                 indexes.append(index)
                 terms.append(entry.term)
-                key_counts.append(len(store.keys))
             task.advance(1)
-    return Timeline(empty.revision, applied, indexes, terms, key_counts, (*store.deletions,), (*store.terminations,))
+    events = tuple(store.deletions), tuple(store.terminations)
+    return Timeline(store.first_revision, empty.revision, indexes, terms, store.key_counts, *events)
 
 
 def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], int]:
@@ -145,41 +151,80 @@ def _users_and_roles(image: Image | None) -> AuthStore:
     """Return the users and roles of a base, even if authentication is disabled. etcd begins at their revision 1."""
     if image is None:
         return AuthStore(1, {}, {})
-    meta = newest_meta(image[:HEAD])
-    buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
-    state, users, roles = (
-        {key: value for _, key, value in scan(image, meta, buckets[name])} if name in buckets else {}
-        for name in (b"auth", b"authUsers", b"authRoles")
-    )
+    buckets = read_buckets(image)
+    state, users, roles = (dict(buckets.get(name, ())) for name in (b"auth", b"authUsers", b"authRoles"))
     return read_auth_store(int.from_bytes(state.get(b"authRevision", b""), "big") or 1, users.values(), roles.values())
 
 
 @dataclass
 class _Recorder(Keyspace):
-    """A store that records what is deleted."""
+    """A store that records what each revision deletes, and how many keys it leaves."""
 
+    first_revision: int = 1
+    key_counts: array[int] = field(default_factory=lambda: array("Q"))
     deletions: list[Deletion] = field(default_factory=list)
     terminations: list[Termination] = field(default_factory=list)
     _terminating: set[bytes] = field(default_factory=set)
     _dropped: list[bytes] = field(default_factory=list)
     _created: int = 0
+    _loading: int = 1
+    """The revision whose records are being loaded."""
+    _touched: set[int | None] = field(default_factory=set)
+    """The leases of the keys that it has deleted, and None if it has also written a key."""
+    _lease_sizes: Counter[int] = field(default_factory=Counter)
 
-    def load(self, image: Image) -> None:
-        """Load a base, and note the namespaces and definitions that are already being deleted in it."""
-        is_compared = self.wants_value
-        self.wants_value = lambda key: is_compared(key) or container_of(key) is not None
-        load_keys(image, self)
-        for key, value in self.values.items():
-            self._note_termination(key, value, self.keys[key].changed)
-        self.wants_value = is_compared
-        self.values = {key: value for key, value in self.values.items() if is_compared(key)}
+    def load(self, image: Image | None, first_revision: int) -> None:
+        """Load a base, and record its revisions from `first_revision` on."""
+        self.first_revision = self._loading = first_revision
+        if image is not None:
+            load_keys(image, self)
+        self._end_loaded_revision()
+
+    def load_record(self, revision: int, name: bytes, key: Key | None, value: bytes) -> None:
+        if revision > self._loading:
+            self._end_loaded_revision()
+            if revision > self._loading + 1:  # Revisions are missing, so the past is known only from here on.
+                self.first_revision = revision
+                del self.key_counts[:], self.deletions[:], self.terminations[:]
+                self._terminating.clear()
+            self._loading = revision
+        is_recorded, old = revision > self.first_revision, self.keys.get(name)
+        if old and old.lease:
+            self._lease_sizes[old.lease] -= 1
+            if not self._lease_sizes[old.lease]:
+                del self._lease_sizes[old.lease]
+        if key and key.lease:
+            self._lease_sizes[key.lease] += 1
+        if key and (is_recorded or container_of(name)):
+            self._note_termination(name, value, revision)
+        if is_recorded:
+            self._touched.add(old.lease if old and not key else None)
+            if old and not key:
+                self._note_drop(name)
+        elif not key and name in self._terminating:  # this deletion ended before the timeline begins
+            self._terminating.remove(name)
+            self.terminations = [one for one in self.terminations if one.key != name]
+        super().load_record(revision, name, key, value)
+
+    def _end_loaded_revision(self) -> None:
+        """A revision is taken for the end of a lease if it only deleted all keys of one, which the base no longer has."""
+        lease = self._touched.pop() if len(self._touched) == 1 else None
+        self._touched.clear()
+        self._end_revision(
+            self._loading, by_lease=bool(lease and lease not in self.leases and lease not in self._lease_sizes)
+        )
+
+    def _end_revision(self, revision: int, *, by_lease: bool) -> None:
+        if self._dropped:
+            self.deletions.append(Deletion(revision, tuple(self._dropped), self._created, by_lease))
+            self._dropped, self._created = [], 0
+        self.key_counts.append(len(self.keys))
 
     def apply(self, request: Request, etcd: Capabilities) -> None:
+        before = self.revision
         super().apply(request, etcd)
-        if self._dropped:
-            by_lease = isinstance(request, Revoke)
-            self.deletions.append(Deletion(self.revision, tuple(self._dropped), self._created, by_lease))
-            self._dropped, self._created = [], 0
+        if self.revision > before:
+            self._end_revision(self.revision, by_lease=isinstance(request, Revoke))
 
     def _put(self, put: Put) -> None:
         super()._put(put)
@@ -187,10 +232,13 @@ class _Recorder(Keyspace):
 
     def _drop(self, keys: list[bytes]) -> None:
         for key in keys:
-            self._created = max(self._created, self.keys[key].created)
+            self._note_drop(key)
         super()._drop(keys)
-        self._dropped += keys
-        self._terminating.difference_update(keys)
+
+    def _note_drop(self, key: bytes) -> None:
+        self._created = max(self._created, self.keys[key].created)
+        self._dropped.append(key)
+        self._terminating.discard(key)
 
     def _note_termination(self, key: bytes, value: bytes, revision: int) -> None:
         if key not in self._terminating and is_terminating(value):

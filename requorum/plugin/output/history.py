@@ -21,6 +21,7 @@ _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "
     "If you have one, name it with `--restore SNAPSHOT`."
 )
+_NEEDS_BACKUP = "To return to the same revision again, first run `requorum backup`. Then repeat this command."
 _OLDER = "To look further back, name an older snapshot {}."
 
 
@@ -102,6 +103,8 @@ def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repea
     if restore is None or group.before not in reach.timeline:
         return ""
     if group.before == repeated:
+        if reach.base.is_in_use:
+            return ""
         restore = restore or reach.base.source
     return advice.command(group.before, restore or None, accept_loss=True)
 
@@ -153,12 +156,13 @@ def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated:
     when = f"at revision {group.last}" if group.first == group.last else f"in revisions {group.first} to {group.last}"
     if not reach.is_current:
         when += " of the old data"
+    if group.by_lease:  # Only a WAL records why keys were deleted.
+        when += ", when a lease ended" if group.last > reach.timeline.base_revision else ", probably when a lease ended"
     # This line is not wrapped, which would change the spaces in a key.
-    line = f"{'deleted':{LABEL_WIDTH}}{what} {when}{', when a lease ended' if group.by_lease else ''}."
+    line = f"{'deleted':{LABEL_WIDTH}}{what} {when}."
     if group.before not in reach.timeline:
-        return (
-            f"{line}\n{labelled('undo', 'This deletion had already begun in the base.', _OLDER.format(advice.naming))}"
-        )
+        text = "This deletion had already begun before these revisions."
+        return f"{line}\n{labelled('undo', text, _OLDER.format(advice.naming))}"
     if restore is None:
         text = (
             f"A newer history has revision {group.before} too, so the number alone would restore other data. "
@@ -169,4 +173,4 @@ def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated:
     if undelete := _undelete_command(group, reach, restore, advice):
         line += f"\n{labelled('undelete', f'  {undelete}')}"
     command = _undo_command(group, reach, restore, repeated, advice)
-    return f"{line}\n{labelled('undo', f'  {command}')}"
+    return f"{line}\n{labelled('undo', f'  {command}' if command else _NEEDS_BACKUP)}"

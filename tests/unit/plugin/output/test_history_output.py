@@ -61,7 +61,9 @@ def test_a_key_cannot_forge_a_line_or_control_the_terminal() -> None:
 
 def test_no_command_is_given_for_a_deletion_that_began_before_the_base() -> None:
     found = reach(put(b"a"))
-    timeline = replace(found.timeline, first_revision=9, terminations=(Termination(8, b"/registry/namespaces/shop"),))
+    timeline = replace(
+        found.timeline, first_revision=9, base_revision=9, terminations=(Termination(8, b"/registry/namespaces/shop"),)
+    )
     text = describe_history([replace(found, timeline=timeline)], b"", 10)
     assert "had already begun" in text
     assert "--to-revision" not in text
