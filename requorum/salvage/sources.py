@@ -84,7 +84,7 @@ class Sources:
     """
 
     def __init__(self, provider: Provider, given: Snapshot | None = None) -> None:
-        self._provider, self._members = provider, provider.members
+        self.provider, self._members = provider, provider.members
         self._bases, self._wals, self._advice = provider.bases, provider.wals, provider.advice
         self._given, self._empty = Base.of(given) if given else None, Base()
         self._cleanup = ExitStack()
@@ -98,7 +98,7 @@ class Sources:
     def close(self) -> None:
         """Remove the copies."""
         self._cleanup.close()
-        self._provider.close()
+        self.provider.close()
 
     def choose(self, target: int | None) -> Replay:
         """Return the replay that leads to a revision, or to the latest one. Raises SnapshotError and LocalDiskFullError."""
@@ -126,7 +126,7 @@ class Sources:
             self._bases.file_of(base)  # before the WAL, which then has what a running etcd wrote during the copy
         log = self._wals.read()
         self._vote.hold()
-        found = last_resort.plan_from(self._provider, [self._given] if self._given else self._backups(log))
+        found = last_resort.plan_from(self.provider, [self._given] if self._given else self._backups(log))
         revision, index = found.revision, found.last_index
         timeline = Timeline(revision, revision, [index], [found.last_term], [found.key_count], (), ())
         self.highest_revision = max(
@@ -451,7 +451,7 @@ class Sources:
         return max(newer, key=lambda base: base.revision, default=None)
 
     def _losses(self, reach: Reach, revision: int, log: ClusterLog) -> tuple[str, ...]:
-        voters, wals = self._provider.find_voters(log)
+        voters, wals = self.provider.find_voters(log)
         return tuple(findings.describe_losses(reach, revision, log, self._bases.own, self._members, voters, wals))
 
     def _replay(self, reach: Reach, revision: int, log: ClusterLog) -> Replay:
