@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 import weakref
+from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,19 +14,19 @@ from itertools import takewhile
 from typing import Any, NamedTuple
 
 from requorum import progress
-from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key, verified_key
-from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, newest_meta
+from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
+from requorum.etcd.storage.bolt_check import PageCheck
+from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.patroni import MEMBERS, PatroniCluster, PatroniFinder
 from requorum.etcd.storage.protobuf import parse, signed
+from requorum.etcd.storage.store_check import RecordCheck, check_items
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
 
 _KEYS = b"key"
-_MAX_SEEN_BYTES, _BYTES_PER_KEY = 140 << 20, 110
-"""The memory for a dictionary of keys, and what each takes besides its text."""
 _INDEX_BITS = 16
 """A record's place is one number: its page, and its index in that page."""
 
@@ -70,11 +71,32 @@ class SnapshotStore:
         # A cached method would be a reference cycle, and would keep the index until the next garbage collection.
         self._items_of = lru_cache(maxsize=8)(partial(_read_items, image, self._meta, self._buckets[_KEYS]))
 
-    def check_other_buckets(self) -> None:
-        """Read every record that is not a key's."""
-        for name, one in self._buckets.items():
-            for _ in scan(self._image, self._meta, one) if name != _KEYS else ():
-                pass
+    def verify(self, *, with_index: bool) -> tuple[PageCheck, RecordCheck]:
+        """Check every page and record. The index of the keys, which most methods need, can be built in the same pass."""
+        pages, records = PageCheck(self._image, self._meta), RecordCheck(self.db.compact_revision)
+        check_items(b"", pages.items(Bucket(self._meta.root, None)))
+        for name in self._buckets:
+            check_items(name, pages.items(self._buckets[name]) if name != _KEYS else ())
+
+        def checked(task: progress.Task) -> Iterator[tuple[Page, list[Item]]]:
+            done = 0
+            for number, (leaf, items) in enumerate(pages.leaves(self._buckets[_KEYS])):
+                records.add(leaf.id, items)
+                yield leaf, items
+                done += len(leaf.data)
+                if not number % 64:
+                    task.update(done)
+
+        with progress.task("Read the database", total=self.db.size) as task:
+            if with_index:
+                self._index = self._build_index(checked(task))
+            else:
+                deque(checked(task), maxlen=0)
+        return pages, records
+
+    def contents(self) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
+        """Return the keys and values of each bucket."""
+        return {name: (item[1:] for item in scan(self._image, self._meta, one)) for name, one in self._buckets.items()}
 
     @property
     def etcd_version(self) -> str:
@@ -144,31 +166,6 @@ class SnapshotStore:
         """Yield each key in etcd's order, with the size of its record."""
         return ((one.key, one.size) for one in self._index.locations.between(b"\0"))
 
-    def verified_sizes(self, task: progress.Task, in_tree: bytearray) -> Iterable[tuple[bytes, int]]:
-        """Return what `sizes` does in any order, after verifying the order and encoding of all records.
-
-        The slower index is built only if the keys do not fit in memory. `in_tree` has a byte for each page of the
-        file, which is set to 1 for the leaves that were read.
-        """
-        sizes: dict[bytes, int] = {}
-        room, earlier, done, page_size = _MAX_SEEN_BYTES, b"", 0, self._meta.page_size
-        for number, leaf in enumerate(leaves(self._image, self._meta, self._buckets[_KEYS])):
-            for _, revision, record in leaf.items():
-                if revision <= earlier:
-                    raise DataError(f"the revisions in page {leaf.id} are out of order")
-                earlier, key = revision, verified_key(record)
-                if len(revision) != 17 and revision_of(revision)[1]:
-                    sizes.pop(key, 0)
-                elif key and room > 0:
-                    room -= 0 if key in sizes else len(key) + _BYTES_PER_KEY
-                    sizes[key] = len(record)
-            span = len(leaf.data) // page_size
-            in_tree[leaf.id : leaf.id + span] = b"\1" * span
-            done += span
-            if not number % 64:
-                task.update(done * page_size)
-        return sizes.items() if room > 0 else self.sizes()
-
     def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:
         """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty bound is no bound."""
         return map(self._read, self._index.locations.between(start or b"\0", end))
@@ -187,12 +184,15 @@ class SnapshotStore:
 
     @cached_property
     def _index(self) -> _Index:
+        return self._build_index((one, one.items()) for one in leaves(self._image, self._meta, self._buckets[_KEYS]))
+
+    def _build_index(self, pages: Iterable[tuple[Page, list[Item]]]) -> _Index:
         count, crc, last = 0, crc32c(_KEYS), 0
 
         def records() -> Iterator[tuple[bytes, int, int, int]]:
             nonlocal count, crc, last
-            for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
-                for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
+            for leaf, items in pages:
+                for place, (_, revision, record) in enumerate(items, leaf.id << _INDEX_BITS):
                     last, is_tombstone = revision_of(revision)
                     if 0 < self._up_to < last:
                         return

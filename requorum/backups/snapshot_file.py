@@ -2,31 +2,29 @@
 
 from __future__ import annotations
 
-import hashlib
-import os
+import shlex
 from collections.abc import Generator, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO
+from typing import cast
 
-from requorum import progress
+from requorum import invocation
+from requorum.backups.database_file import NO_META, Database, inspect_database
+from requorum.backups.database_file import FileImage as FileImage
+from requorum.backups.database_file import hash_image as hash_image
 from requorum.backups.key_store import SnapshotStore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Value, serve_image
-from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."
+_SALVAGE = "Its keys are readable. `requorum salvage` writes them to a new snapshot."
 SOURCES = (
     "Give `--restore` a file from `etcdctl snapshot save` or an archive of one, HOST:PATH for such a file on a host, "
     "a directory from `requorum backup`, or the `backup` directory of an earlier run."
 )
-
-_SECTOR, _CHECKSUM = 512, hashlib.sha256().digest_size
-_BLOCK = 4 << 20
 
 
 class SnapshotError(Exception):
@@ -35,24 +33,6 @@ class SnapshotError(Exception):
     def __init__(self, problem: Problem) -> None:
         super().__init__(problem)
         self.problem = problem
-
-
-class FileImage:
-    """A file that is read on demand. Unlike a mapping, it adds nothing to the process's memory, and cannot raise SIGBUS."""
-
-    def __init__(self, file: BinaryIO, task: progress.Task | None = None) -> None:
-        self._descriptor, self._task = file.fileno(), task
-        self._size = 0
-
-    def __getitem__(self, part: slice, /) -> bytes:
-        start, stop = part.start or 0, part.stop
-        if stop > self._size:  # A damaged page may ask for any range, and `pread` allocates all of it first.
-            self._size = os.fstat(self._descriptor).st_size
-            start, stop = min(start, self._size), min(stop, self._size)
-        data = os.pread(self._descriptor, stop - start, start)
-        if self._task is not None:
-            self._task.advance(len(data))
-        return data
 
 
 def damaged(label: str, reason: str, remedy: str = ANOTHER_COPY) -> SnapshotError:
@@ -85,46 +65,61 @@ def read_local(path: Path | str, reader: Generator[list[Range], list[bytes], Val
 
 
 def read_file(path: Path, label: str) -> Snapshot:
-    """Verify the checksum and every record of a regular file, and describe it. Raises SnapshotError."""
+    """Judge a regular file, and describe it. Raises SnapshotError if it has any damage."""
+    with open_database(path, label) as found:
+        if found.damage == NO_META:
+            summary = f"{label} is not an etcd v3 snapshot or database, or its first pages are damaged."
+            raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
+        if fault := found.find_fault(has_wal=False):
+            raise damaged(label, as_clause(fault))
+        if found.flaws:
+            salvage = invocation.subcommand(f"salvage {shlex.quote(label)} -o salvaged.db")
+            remedy = f"Its keys are readable. To write them to a new snapshot, run:\n  {salvage}"
+            raise damaged(label, as_clause(found.flaws[0].sentence), remedy if label == str(path) else _SALVAGE)
+        return describe(found, path, label)
+
+
+@contextmanager
+def open_database(path: Path, label: str, *, is_member: bool = False) -> Iterator[Database]:
+    """Yield the judgment of a file that is to be restored. Raises SnapshotError if it cannot be read."""
     try:
-        with path.open("rb") as file, ThreadPoolExecutor(max_workers=1) as pool:
-            status, image = os.fstat(file.fileno()), FileImage(file)
-            size = status.st_size
-            has_checksum = _check_shape(image[:HEAD], size, label)
-            hashed = pool.submit(hash_image, image, size - _CHECKSUM * has_checksum, size)
-            try:
-                with progress.task("Read the snapshot's records", total=size) as task:
-                    store = SnapshotStore(FileImage(file, task))
-                    store.check_other_buckets()
-                    (records_hash, live_hash), version, patroni = store.hashes(), store.etcd_version, store.patroni
-            finally:  # a wrong checksum is the better explanation for a record that cannot be read
-                sha256, is_intact = hashed.result()
-                if has_checksum and not is_intact:
-                    raise damaged(label, "its content does not match the checksum at its end")
+        with path.open("rb") as file:
+            yield inspect_database(file, is_member=is_member, for_restore=True)
     except OSError as error:
         raise unreadable(label, error) from None
     except DataError as error:
         raise damaged(label, str(error)) from None
+
+
+def as_clause(sentence: str) -> str:
+    """Return a sentence in the form that follows a colon."""
+    return sentence[0].lower() + sentence[1:].removesuffix(".")
+
+
+def describe(found: Database, path: Path, label: str) -> Snapshot:
+    """Describe a database without damage, which `open_database` has opened."""
+    store = cast(SnapshotStore, found.store)
+    records_hash, live_hash = store.hashes()
     db = store.db
     return Snapshot(
         label=label,
-        size=size,
-        sha256=sha256,
+        size=found.size,
+        sha256=found.sha256,
         revision=db.revision,
         key_count=store.key_count,
-        has_checksum=has_checksum,
-        modified_at=status.st_mtime,
+        has_checksum=found.has_checksum,
+        modified_at=path.stat().st_mtime,
         is_kubernetes=store.is_kubernetes,
-        patroni=patroni,
+        patroni=store.patroni,
         auth_enabled=db.auth_enabled,
-        etcd_version=version,
+        etcd_version=found.etcd_version,
         consistent_index=db.consistent_index or 0,
         member_ids=frozenset((*(member.id for member in db.members), *db.removed)),
         records_hash=records_hash,
         live_hash=live_hash,
         last_record=store.last_record,
         local_path=str(path.absolute()),
-        notes=() if has_checksum else (_no_checksum_note(label),),
+        notes=() if found.has_checksum else (_no_checksum_note(label),),
     )
 
 
@@ -133,34 +128,3 @@ def _no_checksum_note(label: str) -> str:
         f"{label} has no checksum: it is a copy of a member's database, not the output of `etcdctl snapshot save`. "
         "Every record is readable, but a damaged value cannot be detected, and writes that were only in the WAL are missing."
     )
-
-
-def _check_shape(head: bytes, size: int, label: str) -> bool:
-    """Return whether a file ends with a checksum. Raises SnapshotError unless it is a database of the right size."""
-    if not size:
-        raise damaged(label, "the file is empty")
-    try:
-        meta = newest_meta(head)
-    except DataError:
-        summary = f"{label} is not an etcd v3 snapshot or database, or its first pages are damaged."
-        raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES)) from None
-    if size < (needed := meta.pages * meta.page_size):
-        raise damaged(label, f"it is truncated. It has {size} bytes, and its header requires {needed} bytes")
-    if size % _SECTOR not in (0, _CHECKSUM):
-        raise damaged(
-            label, f"its size of {size} bytes fits no database. Its end is missing, or something was appended"
-        )
-    return size % _SECTOR == _CHECKSUM
-
-
-def hash_image(image: FileImage, body: int, size: int) -> tuple[str, bool]:
-    """Return a file's SHA-256, and whether what follows the first `body` bytes is their SHA-256. It is read once."""
-    digest = hashlib.sha256()
-    with progress.task("Hash the snapshot", total=body) as task:
-        for at in range(0, body, _BLOCK):
-            digest.update(image[at : min(body, at + _BLOCK)])
-            task.update(at)
-    trailer = image[body:size]
-    is_intact = digest.digest() == trailer
-    digest.update(trailer)
-    return digest.hexdigest(), is_intact

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import os
 from abc import ABC, abstractmethod
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.snapshot_file import FileImage, SnapshotError, read_file, read_local
+from requorum.backups.snapshot_file import as_clause, describe, open_database, read_file
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.errors import DataError
-from requorum.salvage.inspection.free_pages import FreePages
+from requorum.etcd.storage.backend import Db
 from requorum.salvage.member import Member
+from requorum.salvage.rescue.bolt_writer import write_database
 
 
 @dataclass(eq=False)
@@ -32,8 +30,12 @@ class Base:
     """Set once it has been fetched and verified."""
     fault: str = ""
     """Why it cannot be used, as a sentence."""
+    repair: str = ""
+    """What was damaged outside its records, in sentences. `snapshot` is then a new file with the same records."""
     is_outvoted: bool = False
     """Other members contradict its keys, so not even a rescue uses it."""
+    compacted: int = 0
+    """The revision of its last compaction; 0 if there was none, or if that is unknown."""
 
     @classmethod
     def of(cls, snapshot: Snapshot) -> Base:
@@ -43,7 +45,9 @@ class Base:
     def with_summary(self, db: Db) -> Base:
         """Return this base with the position and the members of its database."""
         ids = frozenset((*(member.id for member in db.members), *db.removed))
-        return replace(self, index=db.consistent_index or 0, revision=db.revision, member_ids=ids)
+        return replace(
+            self, index=db.consistent_index or 0, revision=db.revision, member_ids=ids, compacted=db.compact_revision
+        )
 
     def precedes_restore_of(self, other: Base) -> bool:
         """Return whether this is a named copy with a higher index but a lower revision. A restore resets the index."""
@@ -85,13 +89,9 @@ class Bases(ABC):
         """Fetch a base and read every page, unless that has been done. Return whether it is usable."""
         if base.source and base.snapshot is None and not base.fault:
             with ExitStack() as copy:
-                found = self._fetch(base, copy)
+                found = self._read_own(base, copy) if base.owner and not base.is_in_use else self._fetch(base, copy)
                 if isinstance(found, str):
                     base.fault = found
-                elif base.owner and (lost := _count_lost_keys(found)):
-                    base.fault = (
-                        f"The database {base.source} is damaged: about {lost:,} keys are only on its free pages."
-                    )
                 else:
                     base.snapshot, base.index, base.revision = found, found.consistent_index, found.revision
                     self._cleanup.push(copy.pop_all())
@@ -113,39 +113,28 @@ class Bases(ABC):
     def _own_file(self, base: Base) -> Path:
         """Return one of `own` as a local file, without reading it. It is fetched only once."""
 
-    @abstractmethod
     def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
-        """Return a base as a verified local file, or why it is unusable. Closing `copy` removes any copy."""
+        """Return a copy, or a database in use, as a verified local file, or why it is unusable. Closing `copy` removes it."""
+        return f"{base.source} cannot be fetched."
+
+    def _read_own(self, base: Base, copy: ExitStack) -> Snapshot | str:
+        from requorum.remote import temp_directory  # slow to import
+
+        path, label, is_member = self._own_file(base), base.source, not (base.owner and base.owner.is_copy)
+        with open_database(path, label, is_member=is_member) as found:
+            if (fault := found.find_fault(has_wal=is_member)) or not found.store:
+                return f"The database {label} is damaged: {as_clause(fault)}."
+            if found.flaws or found.size % BLOCK != CHECKSUM_BYTES * found.has_checksum:
+                base.repair = " ".join(f"In {label}, {as_clause(one.sentence)}." for one in found.flaws)
+                path = copy.enter_context(temp_directory()) / "db"
+                write_database(path, found.store.contents(), checksum=found.has_checksum)
+                return replace(read_file(path, label), modified_at=None, notes=())
+            return replace(describe(found, path, label), modified_at=None, notes=())
 
 
-def _count_lost_keys(snapshot: Snapshot) -> int:
-    """Estimate what a stale page has cut off from a valid tree.
-
-    Free pages are read only if the tree lacks a revision, or if it is small and ends at the last compaction.
-    """
-    with suppress(DataError, OSError), open(snapshot.local_path, "rb") as file:
-        image, db = FileImage(file), read_local(snapshot.local_path, read_db())
-        count, has_gap = snapshot.size // db.page_size, FreePages(image, db, bytearray()).has_gap_in_tree()
-        if has_gap or (db.revision <= db.compact_revision + 1 and 2 * snapshot.key_count < count):
-            pages = FreePages(image, db, bytearray(count))
-            if has_gap or pages.revision > db.revision:
-                return pages.count_lost_keys(snapshot.key_count, pages.revision)
-    return 0
+def read_copy(file: Path, label: str) -> Snapshot:
+    """Return a verified database."""
+    return read_file(file, label)
 
 
-def read_copy(file: Path, label: str) -> Snapshot | str:
-    """Like `read_base`, for a temporary copy, which is cut to whole blocks."""
-    size = file.stat().st_size
-    if size % BLOCK != CHECKSUM_BYTES:  # the file may have been cut in the unused space after its pages
-        os.truncate(file, size - size % BLOCK)
-    return read_base(file, label)
-
-
-def read_base(file: Path, label: str) -> Snapshot | str:
-    """Return a verified database, or how it is damaged. Raises SnapshotError if it cannot be read."""
-    try:
-        return replace(read_file(file, label), modified_at=None, notes=())
-    except SnapshotError as error:
-        if error.problem.code == "snapshot-unreadable":  # the control node's fault
-            raise
-        return error.problem.summary
+read_base = read_copy

@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 from typing import Literal
 
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
+from requorum.backups.database_file import FileImage, has_checksum
 from requorum.backups.plain_copy import reading
 from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.utf8 import printable
@@ -100,9 +100,9 @@ class _Group:
         database = self.database
         if database is None or database.is_in_snap or len(self.files) > 1:
             return "member"
-        with reading(str(database.place)):
-            has_checksum = database.path.stat().st_size % BLOCK == CHECKSUM_BYTES
-        return "backup" if database.is_backup else "snapshot" if has_checksum else "database"
+        with reading(str(database.place)), database.path.open("rb") as file:
+            is_snapshot = has_checksum(FileImage(file), database.path.stat().st_size)
+        return "backup" if database.is_backup else "snapshot" if is_snapshot else "database"
 
 
 def _collect(paths: Sequence[Path], search: Search) -> list[Input]:

@@ -141,7 +141,7 @@ def test_keys_beyond_the_memory_limit_are_counted(
     member: Member, inspect: Inspect, monkeypatch: pytest.MonkeyPatch, room: int
 ) -> None:
     expected = inspect(member.data)
-    monkeypatch.setattr("requorum.backups.key_store._MAX_SEEN_BYTES", room)
+    monkeypatch.setattr("requorum.etcd.storage.store_check._MAX_SEEN_BYTES", room)
     assert inspect(member.data) == expected
 
 

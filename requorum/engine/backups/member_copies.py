@@ -74,8 +74,7 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
         raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
     try:
         with fetched_store(cluster.run.remotes[etcd.name], str(database)) as store:
-            store.check_other_buckets()
-            store.hashes()  # reads every record
+            store.verify(with_index=True)[0].check_freelist()
             count, revision = store.key_count, store.db.revision
     except DataError as error:
         raise UnexpectedOutputError(

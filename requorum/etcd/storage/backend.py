@@ -7,10 +7,8 @@ Buckets and keys, in 3.2 to 3.5: etcd's `schema` package (bucket.go, membership.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import TypeVar
 
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
@@ -25,9 +23,6 @@ SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
 """The buckets that are read completely. Each has only a few items."""
 _AUTH = (b"authUsers", b"authRoles")
 _COMPACTION_MARKS = (b"finishedCompactRev", b"scheduledCompactRev")
-_after_key = re.compile(rb"\x10%b\x18%b\x20%b\x2a(%b)" % ((rb"[\x80-\xff]{0,9}[\x00-\x7f]",) * 4)).match
-"""The two revisions, the version and the length of the value in a record."""
-_cached_varint = lru_cache(maxsize=1 << 14)(varint)
 
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
@@ -198,15 +193,6 @@ def user_key(value: bytes) -> bytes:
     if at + size > len(value):
         raise DataError(f"expected a key of {size} bytes in the database, found {len(value) - at}")
     return value[at : at + size]
-
-
-def verified_key(record: bytes) -> bytes:
-    """Return what `user_key` does, but raise DataError if any field is malformed. The usual layout is not parsed."""
-    if len(record) > 1 and record[0] == 0x0A and (size := record[1]) < 0x80:
-        found = _after_key(record, 2 + size)
-        if found and found.end() + _cached_varint(found[1], 0)[0] == len(record):
-            return record[2 : 2 + size]
-    return parse(record).bytes(1)
 
 
 def _number(items: dict[bytes, bytes], key: bytes) -> int | None:

@@ -5,7 +5,9 @@ Numbers are stored in the byte order of the machine that wrote them. Only little
 
 from __future__ import annotations
 
+import itertools
 import struct
+from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TypeAlias
@@ -13,7 +15,9 @@ from typing import TypeAlias
 from requorum.etcd.storage.errors import DataError
 
 MAGIC, VERSION = 0xED0CDAED, 2
-BRANCH, LEAF, META = 0x01, 0x02, 0x04
+BRANCH, LEAF, META, FREELIST = 0x01, 0x02, 0x04, 0x10
+NO_FREELIST = (1 << 64) - 1
+"""Takes the place of the freelist's page if bbolt is to find the free pages itself."""
 BUCKET = 0x01
 """The flag of a leaf item that contains a nested bucket."""
 BUCKET_HEADER = 16
@@ -27,6 +31,8 @@ _META = struct.Struct("<IIIIQQQQQQ")
 """Magic, version, page size, flags, root page, sequence, freelist, pages, transaction, checksum."""
 LEAF_ITEM = struct.Struct("<IIII")  # flags, position (from this item), key size, value size
 BRANCH_ITEM = struct.Struct("<IIQ")  # position, key size, page
+MAX_SEPARATOR = 1024
+"""Only this much of a key in a branch is read, since a damaged page may claim any size."""
 PAGE_SIZES = tuple(1 << power for power in range(9, 17))
 HEAD = PAGE_SIZES[-1] + HEADER.size + _META.size
 """The number of leading bytes that contain both meta pages, whatever the page size."""
@@ -40,6 +46,7 @@ class Meta:
     root: int
     pages: int
     txid: int
+    freelist: int = NO_FREELIST
 
     @property
     def both(self) -> int:
@@ -68,15 +75,16 @@ def _meta(head: bytes, at: int) -> Meta | None:
     if len(head) < at + HEADER.size + _META.size or not HEADER.unpack_from(head, at)[1] & META:
         return None
     at += HEADER.size
-    magic, version, page_size, _, root, _, _, pages, txid, checksum = _META.unpack_from(head, at)
+    magic, version, page_size, _, root, _, freelist, pages, txid, checksum = _META.unpack_from(head, at)
     if magic != MAGIC or version != VERSION or page_size not in PAGE_SIZES or at - HEADER.size not in (0, page_size):
         return None
-    return Meta(page_size, root, pages, txid) if _fnv64a(head[at : at + _META.size - 8]) == checksum else None
+    is_intact = _fnv64a(head[at : at + _META.size - 8]) == checksum
+    return Meta(page_size, root, pages, txid, freelist) if is_intact else None
 
 
-def encode_meta(meta: Meta, freelist: int) -> bytes:
-    """Encode a whole meta page. `freelist` is the number of the page that lists the free ones."""
-    fields = (MAGIC, VERSION, meta.page_size, 0, meta.root, 0, freelist, meta.pages, meta.txid)
+def encode_meta(meta: Meta) -> bytes:
+    """Encode a whole meta page."""
+    fields = (MAGIC, VERSION, meta.page_size, 0, meta.root, 0, meta.freelist, meta.pages, meta.txid)
     body = _META.pack(*fields, _fnv64a(_META.pack(*fields, 0)[:-8]))
     return (HEADER.pack(meta.txid % 2, META, 0, 0) + body).ljust(meta.page_size, b"\0")
 
@@ -102,14 +110,15 @@ class Page:
         """Return the numbers of a branch page's children."""
         return [page for _, _, page in self._items(BRANCH_ITEM)]
 
+    def separators(self) -> list[bytes]:
+        """Return the first key of each child of a branch page."""
+        places = zip(itertools.count(HEADER.size, BRANCH_ITEM.size), self._items(BRANCH_ITEM))
+        return [self.data[at + start : at + start + min(size, MAX_SEPARATOR)] for at, (start, size, _) in places]
+
     def child_of(self, key: bytes) -> int | None:
         """Return the child of a branch page where a key belongs; None if the key sorts before all children."""
-        at, found = HEADER.size, None
-        for position, size, below in self._items(BRANCH_ITEM):
-            if self.data[at + position : at + position + min(size, len(key) + 1)] > key:
-                break
-            found, at = below, at + BRANCH_ITEM.size
-        return found
+        before = bisect_right(self.separators(), key)
+        return self.children()[before - 1] if before else None
 
     def items(self) -> list[Item]:
         """Return the flags, key and value of each item of a leaf page."""

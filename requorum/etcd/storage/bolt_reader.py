@@ -142,6 +142,11 @@ def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
 
 def leaves(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) -> Iterator[Page]:
     """Yield the leaf pages of a bucket in key order, from a complete file."""
+    return (found for found in walk(image, meta, one, backwards=backwards) if found.is_leaf)
+
+
+def walk(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) -> Iterator[Page]:
+    """Yield the pages of a bucket in key order, each branch before its children."""
     seen: Visited = {}
     pending = [] if one.inline else [one.root]  # a stack
     if one.inline:
@@ -156,9 +161,8 @@ def leaves(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) ->
             length = (found.overflow + 1) * size
             found.data = found.data[:length] if found.overflow < span else image[number * size : number * size + length]
             span = min(found.overflow + 1, 4)
-        if found.is_leaf:
-            yield found
-        else:
+        yield found
+        if not found.is_leaf:
             pending += found.children() if backwards else reversed(found.children())
 
 

@@ -9,13 +9,23 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import BinaryIO, TypeAlias
 
-from requorum.etcd.storage.bolt_pages import BRANCH, BRANCH_ITEM, BUCKET, HEADER, LEAF, LEAF_ITEM, Meta, encode_meta
+from requorum.etcd.storage.bolt_pages import (
+    BRANCH,
+    BRANCH_ITEM,
+    BUCKET,
+    FREELIST,
+    HEADER,
+    LEAF,
+    LEAF_ITEM,
+    Meta,
+    encode_meta,
+)
 from requorum.etcd.storage.errors import DataError
 
 Items: TypeAlias = Iterable[tuple[bytes, bytes]]
 """Keys and values, in ascending order of the keys."""
 
-_FREELIST, _FREELIST_PAGE = 0x10, 2
+_FREELIST_PAGE = 2
 _MIN_ITEMS = 4
 """bbolt does not split a page with so few items either. Large items would otherwise waste up to half of the file."""
 _MIN_CHILDREN = 2
@@ -35,7 +45,7 @@ def write_database(path: Path, buckets: Mapping[bytes, Items], *, page_size: int
         root = writer.write_tree(sorted(roots.items()), BUCKET)
         file.seek(0)
         for txid in (0, 1):
-            file.write(encode_meta(Meta(page_size, root, writer.pages, txid), _FREELIST_PAGE))
+            file.write(encode_meta(Meta(page_size, root, writer.pages, txid, _FREELIST_PAGE)))
         if checksum:
             file.seek(0)
             digest = hashlib.sha256()
@@ -53,7 +63,7 @@ class _Writer:
         """The first key and the number of each page that has no parent yet, from the leaves upwards."""
         self.pages = _FREELIST_PAGE
         file.seek(self.pages * page_size)
-        self._write_page(_FREELIST, [], [])
+        self._write_page(FREELIST, [], [])
 
     def write_tree(self, items: Items, flags: int = 0) -> int:
         """Write the pages of a bucket, and return the number of its root."""

@@ -191,7 +191,7 @@ def test_a_copy_of_the_database_gets_a_warning(tmp_path: Path) -> None:
     [
         (lambda: b"", "snapshot-damaged", "empty"),
         (lambda: GOOD[: 3 * 4096], "snapshot-damaged", "truncated"),
-        (lambda: GOOD[:-5], "snapshot-damaged", "Its end is missing"),
+        (lambda: GOOD[:-5], "snapshot-damaged", "end of the file is missing"),
         (lambda: GOOD + b"Snapshot saved at /dev/stdout\n", "snapshot-damaged", "appended"),
         (lambda: flipped(GOOD, len(GOOD) - 1), "snapshot-damaged", "checksum"),
         (lambda: without_root_page(GOOD), "snapshot-damaged", "checksum"),

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from requorum import progress
-from requorum.etcd.storage.backend import Db, buckets_of, read_record, revision_of, serve_image, user_key
+from requorum.etcd.storage.backend import Db, buckets_of, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, Bucket, Item, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
@@ -25,7 +25,7 @@ _is_revision = re.compile(rb".{8}_\0{4}.{4}t?", re.DOTALL).fullmatch
 
 
 class FreePages:
-    """The records outside a tree. `in_tree` has a byte for each page of the file, which is 1 for the tree's leaves."""
+    """The records outside a tree. `in_tree` has a byte for each page of the file, which is 1 for those in use."""
 
     def __init__(self, image: Image, db: Db, in_tree: bytearray) -> None:
         self._image, self._db, self._in_tree = image, db, in_tree
@@ -61,12 +61,6 @@ class FreePages:
             keys = buckets_of(list(scan(self._image, meta, Bucket(meta.root, None))))[b"key"]
             lost.difference_update(zlib.crc32(user_key(record)) for _, _, record in scan(self._image, meta, keys))
         return len(lost) * stride if len(lost) * stride > harmless else 0
-
-    def has_gap_in_tree(self) -> bool:
-        """Return whether the tree lacks the first revision after the last compaction, although it has a later one."""
-        first = max(self._db.compact_revision, 1) + 1
-        found = serve_image(read_record((first + 1).to_bytes(8, "big")), self._image)
-        return first < self._db.revision and not (found and found[1].startswith(first.to_bytes(8, "big")))
 
     def _leaves(self) -> Iterator[list[Item]]:
         size, number = self._db.page_size, 1

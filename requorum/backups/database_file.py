@@ -1,0 +1,199 @@
+"""Judge a database or snapshot file. Every command and every recovery uses this one judgment."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import BinaryIO, Literal, NamedTuple
+
+from requorum import progress
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
+from requorum.backups.free_pages import FreePages
+from requorum.backups.key_store import SnapshotStore
+from requorum.etcd.storage.backend import Db
+from requorum.etcd.storage.bolt_pages import HEAD, has_both_metas, newest_meta
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.store_check import BrokenHistoryError
+from requorum.etcd.storage.usage import Usage, estimate_usage
+
+NO_META = "Both meta pages of the database are unreadable."
+_CHUNK = 4 << 20
+
+
+class FileImage:
+    """A file that is read on demand. Unlike a mapping, it adds nothing to the process's memory, and cannot raise SIGBUS."""
+
+    def __init__(self, file: BinaryIO, task: progress.Task | None = None) -> None:
+        self._descriptor, self._task = file.fileno(), task
+        self._size = 0
+
+    def __getitem__(self, part: slice, /) -> bytes:
+        start, stop = part.start or 0, part.stop
+        if stop > self._size:  # A damaged page may ask for any range, and `pread` allocates all of it first.
+            self._size = os.fstat(self._descriptor).st_size
+            start, stop = min(start, self._size), min(stop, self._size)
+        data = os.pread(self._descriptor, stop - start, start)
+        if self._task is not None:
+            self._task.advance(len(data))
+        return data
+
+
+class Finding(NamedTuple):
+    """Something that is wrong, or may be wrong, with a database whose records have passed every check."""
+
+    sentence: str
+    starts: Literal["yes", "no", "unsafe"] | None
+    """What this damage alone means for a start of etcd; None if it may be harmless."""
+    may_have_lost_keys: bool = False
+
+
+@dataclass
+class Database:
+    """What could be read of a database. The other fields are None."""
+
+    image: FileImage | None = None
+    size: int = 0
+    store: SnapshotStore | None = None
+    etcd_version: str = ""
+    usage: Usage | None = None
+    sha256: str = ""
+    has_checksum: bool = False
+    damage: str = ""
+    """Why its records cannot be trusted, as a sentence; empty if they can."""
+    starts: Literal["no", "unsafe"] = "no"
+    """What `damage` means for a start of etcd."""
+    flaws: list[Finding] = field(default_factory=list)
+    """Damage outside the records, which writing them to a new file removes."""
+    used_pages: bytearray = field(default_factory=bytearray)
+    begins_late: bool = False
+    """See `RecordCheck.begins_late`."""
+
+    @property
+    def summary(self) -> Db | None:
+        """Its revision, its position and its members."""
+        return self.store.db if self.store else None
+
+    def list_findings(self, unapplied_writes: int) -> Iterator[Finding]:
+        """Yield what was found besides `damage`, given how many writes the WAL has beyond the database.
+
+        This reads the free pages. Each sign of lost keys there can be harmless, so only two together count as damage.
+        """
+        if self.damage or not (self.image and self.store):
+            return
+        yield from self.flaws
+        db, keys = self.store.db, self.usage.keys if self.usage else self.store.key_count
+        free = FreePages(self.image, db, self.used_pages)
+        # etcd writes to free pages while it sends a snapshot, and repeats an interrupted commit from its WAL.
+        is_behind = not self.has_checksum and free.revision > db.revision + unapplied_writes
+        lost = free.count_lost_keys(keys, free.revision if is_behind else db.revision)
+        more = f"Free pages have about {lost:,} keys that the database lacks, while it has only {keys:,}."
+        later = f"Free pages have revisions up to {free.revision}, but the database ends at {db.revision}."
+        remedy = "keep etcd stopped, and salvage these files with `--rescue`."
+        if lost and (is_behind or self.begins_late):
+            cause = later if is_behind else "It lacks revisions that were never compacted."
+            yield Finding(f"{more} {cause}", "unsafe", True)
+        elif lost:
+            yield Finding(f"{more} Unless they were deleted on purpose, {remedy}", None, True)
+        elif is_behind:
+            cause = "An interrupted write or a restore can cause that."
+            yield Finding(f"{later} {cause} If keys are missing, {remedy}", None, True)
+
+    def find_fault(self, *, has_wal: bool) -> str:
+        """Return why its keys cannot be used, as a sentence, or nothing. The free pages are read only if they may decide.
+
+        With `has_wal`, the caller compares the last revisions with a WAL, which may explain later ones on free pages.
+        """
+        db = self.summary
+        may_be_behind = db and not self.has_checksum and (not has_wal or db.revision <= db.compact_revision + 1)
+        findings = self.list_findings(0) if may_be_behind or self.begins_late else ()
+        return self.damage or next((one.sentence for one in findings if one.starts and one.may_have_lost_keys), "")
+
+
+def inspect_database(file: BinaryIO, *, is_member: bool, for_restore: bool = False) -> Database:
+    """Check every page and record, and a snapshot's checksum meanwhile. Raises OSError.
+
+    With `for_restore`, the result has `sha256` and an index of the keys. Otherwise it has `usage`.
+    """
+    size, image = os.fstat(file.fileno()).st_size, FileImage(file)
+    found = Database(image, size, has_checksum=not is_member and has_checksum(image, size))
+    try:
+        meta = newest_meta(image[:HEAD])
+    except DataError:
+        found.damage = NO_META if size else "The database is empty."
+        return found
+    needed, body = meta.pages * meta.page_size, size - size % BLOCK
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        hashed = pool.submit(hash_image, image, body, size) if found.has_checksum or for_restore else None
+        if not hashed:
+            pool.submit(_read_ahead, file, min(size, needed))
+        try:
+            found.store = store = SnapshotStore(image)
+            found.etcd_version = store.etcd_version
+            if size >= needed:
+                _check_contents(found, store, for_restore=for_restore)
+        except BrokenHistoryError as error:
+            found.damage, found.starts = f"The database has stale or misplaced pages: {error}.", "unsafe"
+        except DataError as error:
+            found.damage = f"The database cannot be read: {error}."
+    found.sha256, is_matching = hashed.result() if hashed else ("", False)
+    if size < needed:
+        found.damage = f"The database is truncated: it has {size:,} of {needed:,} bytes."
+    elif found.has_checksum and not is_matching:
+        found.damage = f"The snapshot does not match the checksum at its end. {found.damage}".strip()
+        found.starts = "no"
+    if not has_both_metas(image[:HEAD]):
+        found.flaws.append(
+            Finding("One meta page is unreadable, so the database may lack its last transaction.", "yes")
+        )
+    if found.has_checksum and size > body + CHECKSUM_BYTES:
+        found.flaws.append(Finding("Something was appended to the snapshot, after its checksum.", "no"))
+    elif size > body and not (found.has_checksum or is_member):  # etcd ignores whatever follows the last page
+        found.flaws.append(Finding("The end of the file is missing, or something was appended to it.", "no"))
+    return found
+
+
+def _check_contents(found: Database, store: SnapshotStore, *, for_restore: bool) -> None:
+    pages, records = store.verify(with_index=for_restore)
+    found.used_pages, found.begins_late = pages.used, records.begins_late
+    if not for_restore:
+        found.usage = estimate_usage(records.sizes or store.sizes())
+    try:
+        pages.check_freelist()
+    except DataError as error:
+        found.flaws.append(Finding(f"The list of free pages is damaged: {error}.", "no"))
+
+
+def has_checksum(image: FileImage, size: int) -> bool:
+    """Return whether a checksum follows a file's pages, as in a snapshot. A few bytes may have been appended to it."""
+    body = size - size % BLOCK
+    if size <= body + CHECKSUM_BYTES:
+        return size == body + CHECKSUM_BYTES
+    try:
+        meta = newest_meta(image[:HEAD])
+    except DataError:
+        return False
+    return body == meta.pages * meta.page_size and any(image[body : body + CHECKSUM_BYTES])
+
+
+def hash_image(image: FileImage, body: int, size: int) -> tuple[str, bool]:
+    """Return a file's SHA-256, and whether the first `body` bytes are followed by their SHA-256. It is read once."""
+    digest = hashlib.sha256()
+    with progress.task("Hash the snapshot", total=body) as task:
+        for at in range(0, body, _CHUNK):
+            digest.update(image[at : min(body, at + _CHUNK)])
+            task.update(at)
+    trailer = image[body:size]
+    is_intact = trailer.startswith(digest.digest())
+    digest.update(trailer)
+    return digest.hexdigest(), is_intact
+
+
+def _read_ahead(file: BinaryIO, size: int) -> None:
+    """Have the kernel cache a file in order, if it fits. The pages of a tree are scattered, which is slow on a disk."""
+    if hasattr(os, "posix_fadvise") and size < os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2:
+        step = 128 << 10  # Linux may ignore the rest of a larger request
+        for at in range(0, size, step):
+            os.posix_fadvise(file.fileno(), at, step, os.POSIX_FADV_WILLNEED)
