@@ -72,7 +72,7 @@ def rebuild(
             raise _undecided(chosen, decided, f"{advice.command(RESCUE if rescue else target)} {needed}")
         chosen = sources.write_rescue(chosen)
         try:
-            return _carry_out(chosen, find_writer(chosen, sources._provider), etcd, into)
+            return _carry_out(chosen, find_writer(chosen, sources.provider), etcd, into)
         except SnapshotError as error:
             base = chosen.base.label if chosen.base else ""
             if error.problem.code not in OF_ONE_BASE or base in failed:

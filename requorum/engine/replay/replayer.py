@@ -84,7 +84,7 @@ class Replayer:
         sources, chosen, asked = pending
         self._run.lock_all_hosts()
         try:
-            result = self._replay(chosen, find_writer(chosen, sources._provider))
+            result = self._replay(chosen, find_writer(chosen, sources.provider))
         except SnapshotError as error:
             if error.problem.code in OF_ONE_BASE:
                 self._try_other_base(sources, chosen, asked, error)
