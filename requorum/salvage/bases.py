@@ -130,11 +130,3 @@ class Bases(ABC):
                 write_database(path, found.store.contents(), checksum=found.has_checksum)
                 return replace(read_file(path, label), modified_at=None, notes=())
             return replace(describe(found, path, label), modified_at=None, notes=())
-
-
-def read_copy(file: Path, label: str) -> Snapshot:
-    """Return a verified database."""
-    return read_file(file, label)
-
-
-read_base = read_copy

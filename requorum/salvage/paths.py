@@ -5,14 +5,12 @@ The user has named every database, so each counts as a member's own: it may be t
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.backups.snapshot_file import FileImage, read_local, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import raft_snapshot
@@ -23,10 +21,9 @@ from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
 from requorum.etcd.storage.writer import read_snapshot_version
 from requorum.etcd.versions import release_of
-from requorum.remote import temp_directory
 from requorum.remote.temp_dir import is_temporary
 from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Base, Bases, read_base, read_copy
+from requorum.salvage.bases import Base, Bases
 from requorum.salvage.input_files import map_segment
 from requorum.salvage.inputs import Input
 from requorum.salvage.member import Member
@@ -130,12 +127,6 @@ class _PathBases(Bases):
 
     def _own_file(self, base: Base) -> Path:
         return self._paths[base.source]
-
-    def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
-        path = self._paths[base.source]
-        if (base.owner and base.owner.is_snapshot) or path.stat().st_size % BLOCK in (0, CHECKSUM_BYTES):
-            return read_base(path, base.source)
-        return read_copy(shutil.copyfile(path, copy.enter_context(temp_directory()) / "db"), base.source)
 
 
 class _PathWals(Wals):

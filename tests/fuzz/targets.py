@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import struct
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.backups.database_file import inspect_database
 from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import FileImage, SnapshotError, read_file
 from requorum.etcd.storage import ancestry, backend, raft_snapshot
@@ -24,6 +26,7 @@ from requorum.etcd.storage.kubernetes_objects import is_terminating
 from requorum.etcd.storage.protobuf import encode, parse
 from requorum.etcd.storage.replayed import pending_writes, read_leases
 from requorum.etcd.storage.requests import read_request, read_sender
+from requorum.etcd.storage.store_check import RecordCheck
 from requorum.etcd.storage.timeline import read_timeline
 from requorum.etcd.storage.wal.conf_change import read_changes
 from requorum.etcd.storage.wal.decode import read_entry, read_record, read_state
@@ -32,7 +35,6 @@ from requorum.etcd.storage.wal.remains import read_remains
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection import output
 from requorum.salvage.inspection.comparison import compare
-from requorum.salvage.inspection.database import inspect_database
 from requorum.salvage.inspection.member import inspect_input
 from requorum.salvage.inspection.prediction import predict_rescue
 from requorum.salvage.rescue.plan import plan_rescue
@@ -118,22 +120,22 @@ def read_snap(data: bytes) -> bool:
 def read_message(data: bytes) -> bool:
     """Decode every kind of message. The fast decoders must agree with the general parser."""
     is_terminating(data)
-    fast = (read_entry, read_state, backend.verified_key, lambda data: read_record(data, 0, len(data)))
+    fast = (read_entry, read_state, lambda data: read_record(data, 0, len(data)))
     results = []
     for decode in fast:
         with suppress(DataError):
             results.append(decode(data))
     _attempt(lambda: backend.user_key(data))
+    is_record = _attempt(lambda: RecordCheck(5).add(0, [(0, struct.pack(">QcQ", 5, b"_", 0), data)]))
     try:
         message = parse(data)
     except DataError:
-        assert not results
+        assert not results and not is_record
         return False
     one, two, three = map(message.number, (1, 2, 3))
     assert results == [
         (three, two, one, message.bytes(4)),
         (one, two, three),
-        message.bytes(1),
         (one, two, message.bytes(3)),
     ]
     _attempt(

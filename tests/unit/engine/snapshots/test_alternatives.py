@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import hashlib
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest
 
+from requorum.backups.key_store import SnapshotStore
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.snapshots.alternatives import offer_alternative
 from requorum.etcd.storage.backend import read_image
 from requorum.procedures.restore import RestoreProcedure
+from requorum.salvage.rescue.bolt_writer import write_database
 from tests.unit.engine.backups.test_catalog import inventory, write
 from tests.unit.engine.replay.fake_hosts import FakeRemote
 from tests.unit.engine.snapshots.test_search import LATER, REVISION
@@ -38,7 +39,10 @@ def test_a_newer_file_with_a_wrong_checksum_is_passed_over(tmp_path: Path, host:
 
 def test_the_highest_revision_up_to_the_requested_one_is_offered(tmp_path: Path) -> None:
     given, older = str(write(tmp_path / "nightly/3.db", b"", 1)), write(tmp_path / "nightly/1.db", GOOD, 2)
-    newer = write(tmp_path / "to/2.db", LATER[:-32] + hashlib.sha256(LATER[:-32]).digest(), 3)
+    buckets, mark = SnapshotStore(GOOD).contents(), (REVISION + 9).to_bytes(8, "big") + b"_" + bytes(8)
+    bumped = sorted((dict(buckets[b"meta"]) | {b"scheduledCompactRev": mark}).items())
+    write_database(tmp_path / "bumped", buckets | {b"meta": bumped})
+    newer = write(tmp_path / "to/2.db", (tmp_path / "bumped").read_bytes(), 3)
     assert offer(tmp_path, given).endswith(f"--restore {newer}")
     advice = offer(tmp_path, given, {1}, str(REVISION))
     assert advice.endswith(f"--restore {older} --to-revision {REVISION}")
