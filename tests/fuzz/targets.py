@@ -130,7 +130,8 @@ def read_message(data: bytes) -> bool:
     try:
         message = parse(data)
     except DataError:
-        assert not results and not is_record
+        assert not results
+        assert not is_record
         return False
     one, two, three = map(message.number, (1, 2, 3))
     assert results == [
