@@ -64,7 +64,6 @@ def rebuild(
 ) -> Rebuilt:
     """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError."""
     chosen = sources.rescue() if rescue else sources.choose(target)
-    failed: list[str] = []
     while True:
         chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen)))
         needed = decisions_for(chosen)
@@ -74,13 +73,11 @@ def rebuild(
         try:
             return _carry_out(chosen, find_writer(chosen, sources.provider), etcd, into)
         except SnapshotError as error:
-            base = chosen.base.label if chosen.base else ""
-            if error.problem.code not in OF_ONE_BASE or base in failed:
+            if error.problem.code not in OF_ONE_BASE:
                 raise
             if chosen.rescue:
                 remedy = lines(error.problem.remedy, chosen.alternative)
                 raise SnapshotError(replace(error.problem, remedy=remedy)) from None
-            failed.append(base)
             chosen = sources.choose_other(chosen, target, error)
 
 
@@ -88,7 +85,8 @@ def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path
     """Replay the entries if they change anything, clear the alarms, and try the result."""
     notes = list(chosen.notes)
     if chosen.base and not any(map(may_change_data, chosen.entries)):
-        chosen, result = chosen if chosen.rescue else replace(chosen, wal_label=""), chosen.base
+        result = chosen.base
+        chosen = chosen if chosen.rescue else replace(chosen, wal_label="")
     elif etcd is None:
         summary = f"The WAL {chosen.wal_label} must be replayed, and no working `etcd` was found in PATH."
         remedy = f"Install etcd {wrote or 'in the version that the cluster ran'}, or name it with `--etcd PROGRAM`."

@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -295,6 +296,9 @@ def test_a_snapshot_on_which_etcd_refuses_a_write_is_not_written(home: Home) -> 
     found = home.run("salvage no-root -o no-root.db --etcd ./etcd --accept-loss")
     assert (found["codes"], home.files()) == (["replay-failed"], before)
     assert "refused a write" in found["message"]
+    assert home.run("salvage no-root -o none.db --etcd ./etcd --accept-loss --to-revision 9")["codes"] == [
+        "replay-failed"
+    ]
     home.copy("data/member/wal", "no-root/member/wal")
     found = home.run("salvage no-root -o no-root.db --etcd ./etcd")
     assert (found["base"], found["keys"], found["tried_with"]) == ("", len(home.keys), home.etcd.version)
@@ -312,14 +316,22 @@ def test_an_older_etcd_neither_replays_nor_tries(home: Home) -> None:
     assert home.run("salvage data -o untried.db --etcd ./old-etcd")["tried_with"] == ""
 
 
+def has_version_after_put(member: Member) -> bool:
+    """etcd may record the cluster's version only seconds after its first write."""
+    member.client(30).call("kv/put", key=b64(b"a"))
+    return any(b"/0/version" in path.read_bytes() for path in member.data.glob("member/snap/*.snap"))
+
+
 def test_each_file_shows_the_release_that_wrote_it(etcds: list[Etcd], tmp_path: Path) -> None:
     for etcd in etcds:
-        with Cluster.of(etcd, tmp_path / etcd.version, 1, "--snapshot-count=5") as cluster:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1, "--snapshot-count=5", "--max-snapshots=0") as cluster:
             [member] = cluster.members
-            for line in ("user add a:b", "user passwd a --interactive=false", *["put a b"] * 12):
+            for line in ("user add a:b", "user passwd a --interactive=false"):
                 etcdctl(member, *line.split())
-            until("a Raft snapshot", lambda data=member.data: any(data.glob("member/snap/*.snap")))
-            cluster.kill()
+            until("a Raft snapshot with the version", partial(has_version_after_put, member))
+            assert member.process
+            member.process.terminate()  # which finishes any snapshot that is being written
+            member.process.wait()
             snap, [wal] = max(member.data.glob("member/snap/*.snap")), member.data.glob("member/wal/*.wal")
             release, [entries] = release_of(etcd.version), read_remains("", [(wal.name, wal.read_bytes())]).stretches
             assert release_of(read_snapshot_version(snap.read_bytes())) == release
