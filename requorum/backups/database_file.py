@@ -92,9 +92,12 @@ class Database:
         more = f"Free pages have about {lost:,} keys that the database lacks, while it has only {keys:,}."
         later = f"Free pages have revisions up to {free.revision}, but the database ends at {db.revision}."
         remedy = "keep etcd stopped, and salvage these files with `--rescue`."
-        if lost and (is_behind or self.begins_late):
-            cause = later if is_behind else "It lacks revisions that were never compacted."
-            yield Finding(f"{more} {cause}", "unsafe", True)
+        if lost and is_behind:
+            yield Finding(f"{more} {later}", "unsafe", True)
+        elif self.begins_late and free.has_first_revision:
+            yield Finding(
+                "Free pages have keys that the database lacks, although it was never compacted.", "unsafe", True
+            )
         elif lost:
             yield Finding(f"{more} Unless they were deleted on purpose, {remedy}", None, True)
         elif is_behind:

@@ -20,6 +20,7 @@ from requorum.etcd.storage.protobuf import parse
 _FAR_MORE, _FEW_KEYS = 2, 20
 _SAMPLE = 200_000
 """With more records than this, only a share of the keys is compared. That bounds the memory."""
+_FIRST_REVISION = (2).to_bytes(8, "big")
 _MAX_LEAF_BYTES = 8 << 20
 _is_revision = re.compile(rb".{8}_\0{4}.{4}t?", re.DOTALL).fullmatch
 
@@ -32,8 +33,11 @@ class FreePages:
         self._records = 0
         self.revision = db.revision
         """The highest revision in the file."""
+        self.has_first_revision = False
+        """Whether a free page has the first write of the cluster."""
         for items in self._leaves():
             self._records += len(items)
+            self.has_first_revision |= items[0][1].startswith(_FIRST_REVISION)
             _, revision, record = items[-1]
             with suppress(DataError):
                 main, is_tombstone = revision_of(revision)

@@ -10,7 +10,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
-from itertools import takewhile
+from itertools import chain, takewhile
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from requorum import progress
@@ -27,6 +28,7 @@ from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
 
 _KEYS = b"key"
+_key_and_value = itemgetter(1, 2)
 _INDEX_BITS = 16
 """A record's place is one number: its page, and its index in that page."""
 
@@ -96,7 +98,7 @@ class SnapshotStore:
 
     def contents(self) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
         """Return the keys and values of each bucket."""
-        return {name: (item[1:] for item in scan(self._image, self._meta, one)) for name, one in self._buckets.items()}
+        return {name: map(_key_and_value, scan(self._image, self._meta, one)) for name, one in self._buckets.items()}
 
     @property
     def etcd_version(self) -> str:
@@ -191,14 +193,17 @@ class SnapshotStore:
 
         def records() -> Iterator[tuple[bytes, int, int, int]]:
             nonlocal count, crc, last
-            for leaf, items in pages:
+            for leaf, stored in pages:
+                items = [one for one in stored if revision_of(one[1])[0] <= self._up_to] if self._up_to else stored
                 for place, (_, revision, record) in enumerate(items, leaf.id << _INDEX_BITS):
-                    last, is_tombstone = revision_of(revision)
-                    if 0 < self._up_to < last:
-                        return
-                    crc = crc32c(record, crc32c(revision, crc))
+                    is_tombstone = len(revision) != 17 and revision_of(revision)[1]
                     yield user_key(record), count, place, -1 if is_tombstone else len(record)
                     count += 1
+                if items:
+                    last = revision_of(items[-1][1])[0]
+                    crc = crc32c(b"".join(chain.from_iterable(map(_key_and_value, items))), crc)
+                if len(items) < len(stored):
+                    return
 
         locations = KeyIndex(records())
         return _Index(locations, count, crc, last)

@@ -30,7 +30,7 @@ class Base:
     """Set once it has been fetched and verified."""
     fault: str = ""
     """Why it cannot be used, as a sentence."""
-    repair: str = ""
+    repairs: tuple[str, ...] = ()
     """What was damaged outside its records, in sentences. `snapshot` is then a new file with the same records."""
     is_outvoted: bool = False
     """Other members contradict its keys, so not even a rescue uses it."""
@@ -125,7 +125,9 @@ class Bases(ABC):
             if (fault := found.find_fault(has_wal=is_member)) or not found.store:
                 return f"The database {label} is damaged: {as_clause(fault)}."
             if found.flaws or found.size % BLOCK != CHECKSUM_BYTES * found.has_checksum:
-                base.repair = " ".join(f"In {label}, {as_clause(one.sentence)}." for one in found.flaws)
+                base.repairs = tuple(
+                    f"{one.sentence} The records of {label} were copied to a new file." for one in found.flaws
+                )
                 path = copy.enter_context(temp_directory()) / "db"
                 write_database(path, found.store.contents(), checksum=found.has_checksum)
                 return replace(read_file(path, label), modified_at=None, notes=())

@@ -465,6 +465,7 @@ class Sources:
         if base in self._linker.mismatches:
             losses += ("The WAL does not match the database, so the writes that only the WAL has are lost.",)
         notes = findings.describe_damage(log, self._known(), self._linker.mismatches)
+        notes += base.repairs
         if base.snapshot and not base.snapshot.has_checksum:
             notes.append(f"{base.source} has no checksum, so a damaged value in it may go unnoticed.")
         if losses and revision == timeline.last_revision:

@@ -189,7 +189,7 @@ def user_key(value: bytes) -> bytes:
     """Return the key of an encoded mvccpb.KeyValue, which is its first field."""
     if value[:1] != b"\x0a":
         return parse(value).bytes(1)
-    size, at = varint(value, 1)
+    size, at = (value[1], 2) if len(value) > 1 and value[1] < 0x80 else varint(value, 1)
     if at + size > len(value):
         raise DataError(f"expected a key of {size} bytes in the database, found {len(value) - at}")
     return value[at : at + size]

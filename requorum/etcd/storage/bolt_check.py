@@ -45,12 +45,14 @@ class PageCheck:
             first = expected.pop()
             if one.is_leaf:
                 items = one.items()
-                is_named = not first or (bool(items) and items[0][1][:MAX_SEPARATOR] == first)
+                found = items[0][1][:MAX_SEPARATOR] if items else b""
             else:
                 keys = one.separators()
-                is_named = bool(keys) and all(keys) and first in (b"", keys[0])
+                if not (keys and all(keys)):
+                    raise DataError(f"the branch in page {one.id} lacks a key")
+                found = keys[0]
                 expected += reversed(keys)
-            if not is_named:
+            if first and found != first:
                 raise DataError(f"page {one.id} does not begin with the key that its parent names")
             if one.is_leaf:
                 yield one, items
@@ -85,8 +87,11 @@ class PageCheck:
 
 
 def _claim(used: bytearray, first: int, count: int) -> None:
-    if first + count > len(used):
-        raise DataError(f"page {first + count - 1} is beyond the end of the database")
-    if (taken := used.find(1, first, first + count)) >= 0:
-        raise DataError(f"page {taken} is used twice")
-    used[first : first + count] = b"\1" * count
+    end = first + count
+    if end > len(used):
+        raise DataError(f"page {end - 1} is beyond the end of the database")
+    while first < end:
+        if used[first]:
+            raise DataError(f"page {first} is used twice")
+        used[first] = 1
+        first += 1

@@ -10,7 +10,6 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.bolt_pages import Item
@@ -20,10 +19,21 @@ from requorum.etcd.storage.protobuf import as_varint, parse, varint
 _MAX_SEEN_BYTES, _BYTES_PER_KEY = 140 << 20, 110
 """The memory for a dictionary of keys, and what each takes besides its text."""
 _SIZE_BITS = 32
-_REVISION = struct.Struct(">QBQ")
+_REVISION = struct.Struct(">QxQ")
 _after_key = re.compile(rb"\x10%b\x18(%b)\x20(%b)\x2a(%b)" % ((rb"[\x80-\xff]{0,9}[\x00-\x7f]",) * 4)).match
 """The two revisions, the version and the length of the value in a record."""
 _CONTINUED = [bytes([low | 0x80]) for low in range(128)]
+_is_lease = re.compile(rb"\x30[\x80-\xff]{0,9}[\x00-\x7f]").fullmatch
+_MAX_NUMBERS = 1 << 15
+
+
+class _Numbers(dict[bytes, int]):
+    """Decoded varints. A lookup is faster than the call of a cached function."""
+
+    def __missing__(self, encoded: bytes) -> int:
+        if len(self) >= _MAX_NUMBERS:
+            self.clear()
+        return self.setdefault(encoded, varint(encoded, 0)[0])
 
 
 class BrokenHistoryError(DataError):
@@ -36,6 +46,7 @@ class RecordCheck:
     def __init__(self, compacted: int) -> None:
         self._compacted, self._position, self._room = max(1, compacted), (0, 0), _MAX_SEEN_BYTES
         self._newest: dict[bytes, int] = {}  # the version and the size of a key's newest record
+        self._numbers = _Numbers()
         self.begins_late = False
         """It was never compacted, and lacks the first revision. `etcdctl migrate` writes such a store, with gaps."""
 
@@ -48,23 +59,27 @@ class RecordCheck:
     def add(self, page: int, items: list[Item]) -> None:
         """Check the next leaf. Raises DataError. This loop dominates an inspection, so it avoids calls."""
         newest, compacted, room, (last, last_sub) = self._newest, self._compacted, self._room, self._position
+        numbers, unpack, block, high = self._numbers, _REVISION.unpack_from, 0, b""
         for flags, name, record in items:
             is_deletion = len(name) != 17
             if flags or (is_deletion and name[17:] != b"t") or name[8] != 0x5F:
                 raise DataError(f"expected only revisions in page {page}, found another item")
-            main, _, sub = _REVISION.unpack_from(name)
+            main, sub = unpack(name)
             if (sub != last_sub + 1) if main == last else (sub or main != last + 1):
                 self._check_jump(page, (last, last_sub), (main, sub))
-            last, last_sub, size = main, sub, len(record)
-            end = record[1] + 2 if size > 1 and record[0] == 0x0A and record[1] < 0x80 else size
-            found = _after_key(record, end)
-            encoded = _CONTINUED[main & 127] + as_varint(main >> 7) if main > 127 else as_varint(main)
-            if found and found[1] == encoded and found.end() + _number(found[3]) == size and not is_deletion:
-                key, version = record[2:end], _number(found[2])
-            elif record or main > compacted:
+            if main >> 7 != block:
+                high = as_varint(block := main >> 7)  # all but the first byte of its varint
+            last, last_sub, size, version = main, sub, len(record), 0
+            end = record[1] + 2 if size > 1 and record[0] == 0x0A and 0 < record[1] < 0x80 else size
+            if found := _after_key(record, end):  # the usual layout, which is not parsed
+                modified, stored, length = found.groups()
+                rest = found.end() + numbers[length]
+                if modified == _CONTINUED[main & 127] + high and (rest == size or _is_lease(record, min(rest, size))):
+                    key, version = record[2:end], numbers[stored]
+            if is_deletion or not version:
+                if not record and main <= compacted:
+                    continue  # A bump leaves an empty record.
                 key, version = _parse_record(record, main, is_deletion=is_deletion)
-            else:
-                continue  # A bump leaves an empty record.
             if earlier := newest.get(key):
                 is_next = is_deletion or version == (earlier >> _SIZE_BITS) + 1
             else:
@@ -86,11 +101,6 @@ class RecordCheck:
             if not self.begins_late:
                 after = max(last[0], self._compacted)
                 raise BrokenHistoryError(f"records are missing between revisions {after} and {found[0]}")
-
-
-@lru_cache(maxsize=1 << 14)
-def _number(encoded: bytes) -> int:
-    return varint(encoded, 0)[0]
 
 
 def _parse_record(record: bytes, revision: int, *, is_deletion: bool) -> tuple[bytes, int]:
