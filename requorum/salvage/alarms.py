@@ -13,7 +13,8 @@ from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA
 from requorum.diagnosis.space import has_room, suggest_quota
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
-from requorum.etcd.storage.detach import edit_file, plan_emptying
+from requorum.etcd.storage.detach import plan_emptying
+from requorum.salvage.local_etcd import edit_file
 
 
 def clear_alarms(result: Snapshot, into: Path) -> tuple[Snapshot, set[str]]:

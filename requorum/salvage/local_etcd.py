@@ -20,11 +20,11 @@ from typing import BinaryIO
 
 from requorum import progress
 from requorum.backups.file_types import BLOCK
-from requorum.backups.snapshot_file import SnapshotError
+from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.changes import sandbox
 from requorum.changes.replay import FLAGS
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.detach import edit_file, plan_detachment
+from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
 from requorum.problems import Problem
@@ -137,3 +137,11 @@ class LocalSandbox(Sandbox):
 def _environment() -> dict[str, str]:
     """Return an environment without etcd's settings and without proxies."""
     return {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ} | _ENVIRONMENT
+
+
+def edit_file(database: Path, plan: Plan) -> None:
+    """Make the edits in a copy of a database. Raises OSError and DataError."""
+    edits = read_local(database, plan)
+    with database.open("r+b") as file:
+        for offset, data in edits:
+            os.pwrite(file.fileno(), data, offset)

@@ -1,13 +1,10 @@
-"""Edit a copy of a database: detach it from its cluster, or empty a small bucket. bbolt has no checksums on these pages."""
+"""Plan edits to a copy of a database: detach it from its cluster, or empty a bucket. bbolt has no checksums on these pages."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Generator
-from pathlib import Path
 from typing import TypeAlias
 
-from requorum.etcd.storage.backend import serve
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF
 from requorum.etcd.storage.bolt_reader import Range, Reader
 from requorum.etcd.storage.errors import DataError
@@ -34,10 +31,3 @@ def plan_emptying(name: bytes) -> Plan:
         raise DataError(f"expected the page of the {name.decode()} at byte {at}, found the end of the file")
     number, _, _, overflow = HEADER.unpack(header)
     return [(at, HEADER.pack(number, LEAF, 0, overflow))]
-
-
-def edit_file(database: Path, plan: Plan) -> None:
-    """Make the edits in a local file. Raises OSError and DataError."""
-    with database.open("r+b") as file:
-        for offset, data in serve(plan, lambda ranges: [os.pread(file.fileno(), size, at) for at, size in ranges]):
-            os.pwrite(file.fileno(), data, offset)
