@@ -75,7 +75,8 @@ class SnapshotStore:
 
     def verify(self, *, with_index: bool) -> tuple[PageCheck, RecordCheck]:
         """Check every page and record. The index of the keys, which most methods need, can be built in the same pass."""
-        pages, records = PageCheck(self._image, self._meta), RecordCheck(self.db.compact_revision)
+        finished = int.from_bytes(self._find(b"meta", b"finishedCompactRev")[:8], "big")
+        pages, records = PageCheck(self._image, self._meta), RecordCheck(self.db.compact_revision, finished)
         check_items(b"", pages.items(Bucket(self._meta.root, None)))
         for name in self._buckets:
             check_items(name, pages.items(self._buckets[name]) if name != _KEYS else ())
@@ -103,14 +104,12 @@ class SnapshotStore:
     @property
     def etcd_version(self) -> str:
         """The newest release that the cluster or the storage format is recorded with, such as `3.5`; empty if none."""
-        recorded = [
-            release_of(value.decode(errors="replace"))
-            for name, wanted in ((b"cluster", b"clusterVersion"), (b"meta", b"storageVersion"))
-            if name in self._buckets
-            for _, key, value in scan(self._image, self._meta, self._buckets[name])
-            if key == wanted
-        ]
-        return shown(max(recorded, default=()))
+        recorded = (self._find(b"cluster", b"clusterVersion"), self._find(b"meta", b"storageVersion"))
+        return shown(max((release_of(one.decode(errors="replace")) for one in recorded if one), default=()))
+
+    def _find(self, bucket: bytes, key: bytes) -> bytes:
+        """Return a value in a small bucket; empty if there is none."""
+        return dict(self.contents().get(bucket, ())).get(key, b"")
 
     @property
     def key_count(self) -> int:

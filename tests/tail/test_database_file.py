@@ -17,6 +17,7 @@ from requorum.backups.database_file import inspect_database
 from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import SnapshotError, read_file
 from requorum.cli import main
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import FREELIST, HEADER, LEAF_ITEM, Bucket, encode_meta, newest_meta
 from requorum.etcd.storage.bolt_reader import scan, walk
@@ -181,6 +182,16 @@ def test_an_interrupted_compaction_is_healthy(members, tmp_path: Path) -> None:
     marks = [one for one in after.contents()[b"meta"] if one[0] != b"finishedCompactRev"]
     write_database(tmp_path / "db", after.contents() | {b"key": sorted(records.items()), b"meta": marks})
     assert_healthy(tmp_path / "db")
+
+
+@pytest.mark.parametrize(("finished", "is_damaged"), [(100, True), (200 + MARGIN, False)])
+def test_only_a_bump_leaves_old_versions_behind(members, tmp_path: Path, finished: int, is_damaged: bool) -> None:
+    marks = dict.fromkeys((b"finishedCompactRev", b"scheduledCompactRev"), struct.pack(">QcQ", finished, b"_", 0))
+    data = (members[-1][0].folder / "filled.db").read_bytes()
+    rewritten(data, tmp_path / "db", b"meta", lambda items: sorted((dict(items) | marks).items()))
+    with (tmp_path / "db").open("rb") as file:
+        damage = inspect_database(file, is_member=False).damage
+    assert ("a compaction has removed" in damage) if is_damaged else not damage
 
 
 def test_a_bumped_restore_is_healthy(members, tmp_path: Path) -> None:

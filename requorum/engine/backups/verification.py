@@ -44,7 +44,7 @@ _HEADLINES = {
 }
 _FILE_HEADLINES = {
     Status.INTACT: "The snapshot {path} matches its checksum, and every record is readable.",
-    Status.DAMAGED: "The snapshot {path} cannot be restored.",
+    Status.DAMAGED: "The snapshot {path} is damaged. Do not restore it.",
     Status.UNSEALED: "Every record of {path} is readable, but it has no checksum to verify.",
     Status.UNUSABLE: "{path} could not be checked completely.",
 }

@@ -1,8 +1,8 @@
 """Check that the records of a database are ones that etcd can have written.
 
-Invariant: each record has the revision under which it is stored, and the versions of a key follow each other. After the
-last compaction no revision is missing, and a key begins with version 1. A stale or misplaced page breaks these rules
-although the tree stays readable (etcd: mvcc/kvstore_txn.go, kvstore_compaction.go).
+Invariant: each record has the revision under which it is stored, and the versions of a key follow each other. A finished
+compaction leaves one record of a key. After it no revision is missing, and a key begins with version 1. A stale page
+breaks these rules although the tree stays readable (etcd: mvcc/kvstore_txn.go, kvstore_compaction.go).
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import re
 import struct
 from collections.abc import Iterable, Iterator
 
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.bolt_pages import Item
 from requorum.etcd.storage.errors import DataError
@@ -43,7 +44,9 @@ class BrokenHistoryError(DataError):
 class RecordCheck:
     """Check the bucket `key`, leaf by leaf. Versions are followed for as many keys as fit in memory."""
 
-    def __init__(self, compacted: int) -> None:
+    def __init__(self, compacted: int, finished: int = 0) -> None:
+        """The arguments are the revisions of the last compaction that has begun, and of the last finished one."""
+        self._thinned = range(finished - MARGIN // 2, finished + 1)  # A bump only marks older revisions as compacted.
         self._compacted, self._position, self._room = max(1, compacted), (0, 0), _MAX_SEEN_BYTES
         self._newest: dict[bytes, int] = {}  # the version and the size of a key's newest record
         self._numbers = _Numbers()
@@ -82,6 +85,8 @@ class RecordCheck:
                 key, version = _parse_record(record, main, is_deletion=is_deletion)
             if earlier := newest.get(key):
                 is_next = is_deletion or version == (earlier >> _SIZE_BITS) + 1
+                if main <= compacted and main in self._thinned:
+                    raise BrokenHistoryError(f"revision {main} has an earlier version that a compaction has removed")
             else:
                 is_next = version == 1 or main <= compacted or room <= 0
                 room -= 0 if is_deletion else len(key) + _BYTES_PER_KEY
