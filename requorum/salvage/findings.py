@@ -63,8 +63,10 @@ def describe_losses(
 
 def describe_damage(log: ClusterLog, bases: Sequence[Base], mismatches: Mapping[Base, str]) -> list[str]:
     """Return a sentence for each file that is damaged or was left out."""
+    applied = {base.source: base.index for base in bases}
     stopped = [wal for wal in log.members if not wal.member.is_serving]
-    found = [f"The WAL {wal.label} is damaged: {wal.remains.damage}." for wal in stopped if wal.remains.damage]
+    clauses = {wal.label: wal.remains.find_damage(applied.get(f"{wal.snap_label}/db", 0)) for wal in stopped}
+    found = [f"The WAL {label} is damaged: {clause}." for label, clause in clauses.items() if clause]
     found += [base.fault or mismatches.get(base, "") for base in bases if not base.is_in_use]
     return list(dict.fromkeys(filter(None, found)))
 

@@ -27,6 +27,7 @@ from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.etcd.storage.wal.log import NAME as WAL_NAME
+from requorum.etcd.storage.wal.remains import REPAIRED
 from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
@@ -105,8 +106,8 @@ class File:
 
     @property
     def is_segment(self) -> bool:
-        """Whether it is named like a WAL segment."""
-        return bool(WAL_NAME.fullmatch(self.name))
+        """Whether it is named like a WAL segment, or like the copy that shows that etcd has repaired one."""
+        return bool(WAL_NAME.fullmatch(self.name.removesuffix(REPAIRED)))
 
     @property
     def is_in_snap(self) -> bool:
@@ -122,7 +123,7 @@ class File:
     @property
     def has_data_name(self) -> bool:
         """Whether its name suggests etcd's data, so that it must not be left out silently."""
-        return self.is_in_snap or bool(re.search(r"(^|\.)(db|wal)$|snapshot[^.]*$", self.name))
+        return _is_member_file(self) or bool(re.search(r"(^|\.)(db|wal)$|snapshot[^.]*$", self.name))
 
 
 @dataclass

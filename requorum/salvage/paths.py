@@ -146,11 +146,12 @@ class _PathWals(Wals):
                 continue
             label, snap = _label(one, "wal"), _label(one, "snap")
             try:
-                names = {path.name: path.stat().st_mtime for path in one.wal_dir.iterdir() if NAME.fullmatch(path.name)}
+                files = {path.name: path for path in one.wal_dir.iterdir()}
+                names = {name: path.stat().st_mtime for name, path in files.items() if NAME.fullmatch(name)}
             except OSError as error:
                 raise unreadable(label, error) from None
             if names:
-                found.append(Wal(member, str(one.wal_dir), label, snap, segments=names))
+                found.append(Wal(member, str(one.wal_dir), label, snap, segments=names, others=set(files)))
         return found
 
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:

@@ -33,6 +33,8 @@ class Wal:
     """It is the member's own WAL, and not an old copy."""
     segments: dict[str, float] = field(default_factory=dict)
     """The modification time of each, by name."""
+    others: set[str] = field(default_factory=set)
+    """The names of other files in the directory."""
     fetched: int = 0
     """How many of the newest segments `remains` covers."""
     remains: Remains = field(default_factory=Remains)
@@ -113,7 +115,7 @@ class Wals(ABC):
         count = min(len(wal.segments), later + 2)
         if count <= wal.fetched:
             return
-        remains = read_remains(wal.label, self._open(wal, count))
+        remains = read_remains(wal.label, self._open(wal, count), wal.others)
         stretches = list(remains.stretches)
         del stretches[_STRETCHES:-_STRETCHES]
         if wal.is_current and any(one.is_serving for one in self._members):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import random
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -13,8 +15,12 @@ from typing import Any
 import pytest
 
 from requorum.cli import main
+from requorum.etcd.storage.ancestry import is_produced_by
+from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.wal.log import LogReader
+from requorum.etcd.storage.wal.remains import read_remains
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.tail_load import Writer
 from tests.tail.test_startup import is_able_to_start
 
 Inspect = Callable[..., tuple[dict[str, Any], str]]
@@ -50,6 +56,11 @@ def break_record(member: Path) -> None:
     path.write_bytes(path.read_bytes().replace(b"/app/data/10\x10", b"/app/data/10\x17"))
 
 
+def change_key(member: Path) -> None:
+    path = member / "snap/db"
+    path.write_bytes(path.read_bytes().replace(b"/app/data/10\x10", b"/app/data/1O\x10"))
+
+
 def shell(script: str) -> Callable[[Path], object]:
     return lambda member: subprocess.run(["bash", "-ec", script], cwd=member, check=True)
 
@@ -69,6 +80,7 @@ DAMAGE = {  # how to cause it, the exit code, and whether etcd starts
     "truncated database": (shell("truncate -s 32768 snap/db"), 1, "no"),
     "zeroed page": (zero_page, 1, "no"),
     "malformed record": (break_record, 1, "no"),
+    "changed key": (change_key, 1, "unsafe"),
     "one meta page": (lambda member: overwrite(member / "snap/db", 4096 + 64, b"XXXX"), 1, "yes"),
     "no meta pages": (lambda member: overwrite(member / "snap/db", 0, bytes(8192)), 1, "no"),
 }
@@ -102,6 +114,11 @@ def member(etcds: list[Etcd], tmp_path_factory: pytest.TempPathFactory) -> Itera
     with Cluster.of(etcds[-1], tmp_path_factory.mktemp("inspect"), 1, "--snapshot-count=20") as cluster:
         fill(cluster.members[0])
         yield cluster.members[0]
+
+
+@pytest.fixture
+def etcd_in_path(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", member.etcd.path)
 
 
 @pytest.fixture
@@ -177,6 +194,56 @@ def test_histories_are_compared_by_content(member: Member, inspect: Inspect) -> 
     for paths in ([member.data, left.data, right.data], databases):
         document, _ = inspect(*paths)
         assert (document["shared_history"], document["newest"], len(document["next"])) == (False, [], 2)
+
+
+def test_a_repaired_segment_is_short_but_intact(member: Member, inspect: Inspect, tmp_path: Path) -> None:
+    copy = copy_of(member, "repaired", "torn tail")
+    copy.start([copy])
+    try:
+        until("etcd", copy.serves)
+    finally:
+        stop(copy)
+    [segment] = copy.data.glob("member/wal/*.wal")
+    assert segment.stat().st_size < 1 << 20
+    archive = shutil.make_archive(str(tmp_path / "copy"), "tar", copy.data)
+    assert (inspect(copy.data)[0]["exit"], inspect(Path(archive))[0]["exit"]) == (0, 0)
+    assert main(["salvage", archive, "-o", str(tmp_path / "out.db")]) == 0
+    segment.with_suffix(".wal.broken").unlink()
+    assert "is truncated" in " ".join(inspect(copy.data)[1].split())
+
+
+@pytest.mark.parametrize("damage", ["torn tail", "truncated WAL", "zeros in the WAL", "changed key"])
+@pytest.mark.usefixtures("etcd_in_path")
+def test_salvage_names_the_same_damage(
+    member: Member, inspect: Inspect, capfd: pytest.CaptureFixture[str], tmp_path: Path, damage: str
+) -> None:
+    data = copy_of(member, "copy", damage).data
+    is_damaged = bool(inspect(data)[0]["exit"])
+    main(["salvage", str(data), "-o", str(tmp_path / "out.db")])
+    text = " ".join("".join(capfd.readouterr()).split())
+    assert ("is damaged" in text or "has other writes" in text) == is_damaged
+
+
+def test_a_mixed_load_matches_its_wal_unless_a_value_is_changed(etcds: list[Etcd], seed: str, tmp_path: Path) -> None:
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1) as cluster:
+            [one], writer = cluster.members, Writer(random.Random(seed))
+            client, images = one.client(30), []
+            client.call("kv/txn", success=[{"request_put": {"key": b64(b"!"), "value": b64(b"first value")}}])
+            for number in range(600):
+                with suppress(ValueError):  # Some requests are meant to fail.
+                    writer.one(client)
+                if number % 50 == 49:
+                    one.copy_database(tmp_path / "db")
+                    images.append((tmp_path / "db").read_bytes())
+            stop(one)
+            images.append((one.data / "member/snap/db").read_bytes())
+            [stretch] = read_remains("", [(path.name, path.read_bytes()) for path in one.data.rglob("*.wal")]).stretches
+        for stretch_of_wal in (stretch, stretch.between(stretch.last // 2, stretch.last)):
+            covered = [image for image in images if (read_image(image).consistent_index or 0) >= stretch_of_wal.first]
+            assert False not in [is_produced_by(image, stretch_of_wal) for image in covered], etcd.version
+        assert read_image(images[-1]).compact_revision
+        assert is_produced_by(images[-1].replace(b"first value", b"other value"), stretch) is False, etcd.version
 
 
 @pytest.mark.full

@@ -22,6 +22,7 @@ from requorum.etcd.storage.backend import read_db, read_record
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
+from requorum.etcd.storage.wal.remains import REPAIRED
 from requorum.facts.host import HostFacts
 from requorum.facts.state import wal_files
 from requorum.facts.state.database import read_database
@@ -256,7 +257,10 @@ class _HostWals(Wals):
             path, name = posixpath.split(posixpath.normpath(file))
             if NAME.fullmatch(name):
                 found.setdefault(path, _wal_at(facts, path)).segments[name] = float(modified)
-        return sorted(found.values(), key=lambda wal: (wal.is_current, wal.modified), reverse=True)[: _OLD_COPIES + 1]
+            elif name.endswith(REPAIRED):
+                found.setdefault(path, _wal_at(facts, path)).others.add(name)
+        wals = [wal for wal in found.values() if wal.segments]
+        return sorted(wals, key=lambda wal: (wal.is_current, wal.modified), reverse=True)[: _OLD_COPIES + 1]
 
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
         remote, size = self._remotes[wal.member.name], (count - 1) * wal_cache.SEGMENT_BYTES

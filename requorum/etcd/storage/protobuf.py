@@ -8,6 +8,8 @@ from functools import lru_cache
 from requorum.etcd.storage.errors import DataError
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+NUMBER = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
+"""The regular expression for a varint."""
 
 
 def varint(buffer: bytes, at: int) -> tuple[int, int]:

@@ -5,6 +5,7 @@ Source: etcdserverpb/raft_internal.proto and rpc.proto. A v2 entry is a plain et
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -192,6 +193,17 @@ def read_sender(data: bytes) -> Sender:
     """Decode the header of a normal entry. Raises DataError if it is malformed."""
     header = parse(parse(data).bytes(100))
     return Sender(name_in(header, 2), header.number(3))
+
+
+def possible_writes(request: Request | Operation) -> Iterator[Put | Delete]:
+    """Yield every change that a request can make, whichever way its conditions turn out."""
+    if isinstance(request, Put | Delete):
+        yield request
+    elif isinstance(request, Revoke):
+        yield Delete(b"", b"\0")
+    elif isinstance(request, Txn):
+        for one in (*request.success, *request.failure):
+            yield from possible_writes(one)
 
 
 def _v2(data: bytes) -> V2 | None:

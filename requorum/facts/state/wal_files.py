@@ -88,7 +88,7 @@ done | send"""
 
 def list_command(wal_dir: str, others: Iterable[str]) -> str:
     """Return a command that prints the modification time and path of each segment in a WAL, and below other directories."""
-    wanted = r"-name '*.wal' -xtype f -printf '%T@ %p\n'"
+    wanted = r"\( -name '*.wal' -o -name '*.wal.broken' \) -xtype f -printf '%T@ %p\n'"
     ignored = r"\( -name '*.part' -o -name '*.tmp' -o -name 'etcd-scratch-*' -o -name $'*\n*' \) -prune"
     return f"""#: list the WAL segments
 [ ! -d {shlex.quote(wal_dir)} ] || find -H {shlex.quote(wal_dir)} -maxdepth 1 {wanted} || exit 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Literal
@@ -11,13 +11,12 @@ from typing import Literal
 from requorum import progress
 from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.storage import raft_snapshot
-from requorum.etcd.storage.ancestry import count_writes
+from requorum.etcd.storage.ancestry import count_writes, is_produced_by
 from requorum.etcd.storage.backend import DbMember, read_db
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.errors import DataError, FalseEndError
+from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.startup import Startup
-from requorum.etcd.storage.wal.decode import Content
-from requorum.etcd.storage.wal.log import NAME, Log, LogReader
+from requorum.etcd.storage.wal.log import NAME, Log
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import capabilities
@@ -101,11 +100,9 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
             found.add_damage(database.damage, "yes" if is_member and not database.size else "no")
         if is_member:
             paths = {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
-            _read_wal(
-                found, [(name, map_segment(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)]
-            )
+            _read_wal(found, paths, files)
+            _compare_with_wal(found)
             if found.log:
-                _check_end(found, found.log)
                 _check_startup(found, found.log, paths)
         for one in database.list_findings(found.unapplied_writes or 0):
             found.may_have_lost_keys |= one.may_have_lost_keys
@@ -118,36 +115,36 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
     return found
 
 
-def _read_wal(found: Inspection, segments: list[tuple[str, Content]]) -> None:
-    label = found.source.label
+def _read_wal(found: Inspection, paths: dict[str, Path], files: ExitStack) -> None:
+    segments = [(name, map_segment(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)]
     if not segments:
         found.add_damage("The WAL (member/wal) is missing, so etcd would act as a new member.", "unsafe")
         return
-    try:
-        with progress.task("Read the WAL", unit="entries") as task:
-            log, entries = LogReader(0).read(segments, lambda index, *_: None if index % 100 else task.advance(100))
-    except DataError as error:
-        remains = read_remains(label, segments)
-        starts: Start = "unsafe" if isinstance(error, FalseEndError) else "no"
-        found.add_damage(f"The WAL is damaged: {remains.damage or error}.", starts)
-        found.stretches, found.cluster_id = remains.stretches, remains.cluster_id
-        found.member_id = max((node for one in remains.stretches for node in one.node_ids), default=0)
-        return
-    found.log, found.cluster_id, found.member_id = log, log.cluster_id, log.node_id
-    if entries.locations:
-        found.stretches = (
-            Stretch(((label, entries),), max(log.commit, found.applied), may_be_restored=log.is_restored),
-        )
-
-
-def _check_end(found: Inspection, log: Log) -> None:
-    ends = f"The WAL ends at entry {log.last_index}"
-    if log.commit > log.last_index:
-        found.add_damage(f"{ends}, before its commit index {log.commit}.", "no")
-    elif found.applied > log.last_index:
-        found.add_damage(f"{ends}, but the database has applied entry {found.applied}.", "unsafe")
-    elif log.torn:
+    remains = read_remains(found.source.label, segments, paths)
+    log = found.log = remains.log
+    found.cluster_id = remains.cluster_id
+    found.member_id = max([log.node_id if log else 0, *(node for one in remains.stretches for node in one.node_ids)])
+    found.stretches = tuple(replace(one, commit=max(one.commit, found.applied)) for one in remains.stretches)
+    if damage := remains.find_damage(found.applied):
+        found.add_damage(f"The WAL is damaged: {damage}.", "no" if remains.is_refused else "unsafe")
+    elif log and log.torn:
         found.notes.append("The last record of the WAL is incomplete, as after a power loss. etcd discards it.")
+
+
+def _compare_with_wal(found: Inspection) -> None:
+    database = found.database
+    for stretch in found.stretches:
+        if database.damage or not database.image or not stretch.first <= found.applied <= stretch.last:
+            continue
+        try:
+            with progress.task("Compare the database with the WAL"):
+                is_produced = is_produced_by(database.image, stretch)
+        except DataError as error:
+            found.notes.append(f"The database could not be compared with the WAL: {error}.")
+            continue
+        if is_produced is False:
+            database.damage = f"The database has other writes than the WAL has up to entry {found.applied}."
+            found.add_damage(database.damage, "unsafe")
 
 
 def _check_startup(found: Inspection, log: Log, paths: dict[str, Path]) -> None:

@@ -15,7 +15,7 @@ from functools import lru_cache
 from mmap import MADV_DONTNEED, mmap
 from typing import TypeAlias
 
-from requorum.etcd.storage.protobuf import parse
+from requorum.etcd.storage.protobuf import NUMBER, parse
 
 
 class Padded(mmap):
@@ -48,7 +48,7 @@ _FIRST, _SECOND, _THIRD = 0x08, 0x10, 0x18  # tags of the varint fields 1 to 3
 _ENTRY_DATA, _RECORD_DATA = 0x22, 0x1A
 _PREFIX_SIZE = 16
 _two_numbers = struct.Struct("<QQ").unpack_from
-_state_layout = re.compile(rb"(\x08%b\x10%b\x18)%b" % ((rb"[\x80-\xff]{0,9}[\x00-\x7f]",) * 3)).fullmatch
+_state_layout = re.compile(rb"(\x08%b\x10%b\x18)%b" % ((NUMBER,) * 3)).fullmatch
 
 
 def read_record(content: Content, at: int, end: int) -> RecordFields:

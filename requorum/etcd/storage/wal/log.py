@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Generator, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import pairwise
 from typing import TypeAlias
 
@@ -17,7 +18,17 @@ from requorum.etcd.storage.protobuf import Message, parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes
 from requorum.etcd.storage.wal.decode import Content, StateFields, read_entry, read_state, release
 from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
-from requorum.etcd.storage.wal.segment import BATCH, ENTRY, STATE, Record, SegmentEnd, record_at, records
+from requorum.etcd.storage.wal.segment import (
+    BATCH,
+    ENTRY,
+    STATE,
+    Record,
+    SegmentEnd,
+    read_run,
+    record_at,
+    records,
+    request_at,
+)
 
 METADATA, SNAPSHOT = 1, 5  # record types; `segment` defines the others
 
@@ -25,6 +36,7 @@ Visitor: TypeAlias = Callable[[int, int, int, bytes], None]
 """A callback that receives the index, term, type and data of an entry."""
 
 NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
+_OFFSET = (1 << LOCATION_BITS) - 1
 _OVERHEAD = 80
 """About how many bytes an entry takes in a segment apart from its data, with the hard state after it."""
 
@@ -115,7 +127,7 @@ class Entries:
         try:
             for location in self.locations:
                 content = self.contents[location >> LOCATION_BITS]
-                index, term, kind, data = read_entry(record_at(content, location & ((1 << LOCATION_BITS) - 1)))
+                index, term, kind, data = read_entry(record_at(content, location & _OFFSET))
                 mapped += len(data) + _OVERHEAD
                 if mapped > BATCH:
                     mapped = 0
@@ -123,6 +135,18 @@ class Entries:
                 yield Entry(index, term, kind, data)
         finally:
             self._release()
+
+    def requests_backwards(self) -> Iterator[bytes]:
+        """Yield only the data of each entry, newest first, which is much faster. A membership change has none."""
+        mapped = 0
+        for location in reversed(self.locations):
+            data = request_at(self.contents[location >> LOCATION_BITS], location & _OFFSET)
+            mapped += len(data) + _OVERHEAD
+            if mapped > BATCH:
+                mapped = 0
+                self._release()
+            yield data
+        self._release()
 
     def _release(self) -> None:
         for content in self.contents:
@@ -137,8 +161,9 @@ class Entries:
 class LogReader:
     """Reads a WAL, and later only the records that were appended to its newest segment."""
 
-    def __init__(self, above: int | None) -> None:
-        self.above = above
+    def __init__(self, above: int | None, advance: Callable[[int], None] = lambda _: None) -> None:
+        """`advance` is called with the size of each segment that has been read."""
+        self.above, self._advance = above, advance
         self.offset = 0
         """Where the valid records of the newest segment ended."""
         self._position = 0
@@ -173,9 +198,11 @@ class LogReader:
         while True:
             name, content = ordered[self._position]
             is_newest = self._position == len(ordered) - 1
-            found = records(name, content, self._crc, newest=is_newest, start=self.offset)
+            skip = None if visit else partial(self._skip_run, self._replay, content)
+            found = records(name, content, self._crc, newest=is_newest, start=self.offset, skip=skip)
             segment_end = self._feed(name, found, self._replay, visit)
             release(content)
+            self._advance(len(content))
             self._crc = segment_end.crc
             if is_newest:
                 break
@@ -193,6 +220,15 @@ class LogReader:
             read_from=_parse_name(ordered[0][0])[1],
         )
         return log, Entries(tuple(c for _, c in ordered), *replay.locations())
+
+    def _skip_run(self, replay: Replay, content: Content, at: int, crc: int) -> tuple[int, int]:
+        if replay.is_steady and replay.last_term:
+            at, crc, offsets, state = read_run(content, at, crc, replay.last_term, replay.last)
+            replay.extend([self._position << LOCATION_BITS | offset for offset in offsets])
+            if state:
+                self._state = read_state(state)
+                replay.commit_to(self._state[2])
+        return at, crc
 
     def _feed(
         self, name: str, found: Generator[Record, None, SegmentEnd], replay: Replay, visit: Visitor | None

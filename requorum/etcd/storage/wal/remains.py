@@ -1,4 +1,4 @@
-"""Read what remains of a WAL that may be damaged or incomplete.
+"""Judge a WAL, and read what remains of it if it is damaged or incomplete.
 
 Invariant: every entry that is returned has a correct checksum. Unreadable records may have replaced the uncommitted entries
 before them, so those entries are dropped if a later leader wrote after the damage.
@@ -7,18 +7,23 @@ before them, so those entries are dropped if a later leader wrote after the dama
 from __future__ import annotations
 
 from array import array
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
 
 from requorum import progress
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes
 from requorum.etcd.storage.wal.decode import Content, read_entry, read_state, release
-from requorum.etcd.storage.wal.log import METADATA, NAME, SNAPSHOT, Entries
+from requorum.etcd.storage.wal.log import METADATA, NAME, SNAPSHOT, Entries, Log, LogReader
 from requorum.etcd.storage.wal.replay import LOCATION_BITS
 from requorum.etcd.storage.wal.segment import CRC, ENTRY, STATE, Record, SegmentEnd, record_at, surviving_records
 from requorum.etcd.storage.wal.stretch import Stretch
+
+REPAIRED = ".broken"
+"""etcd keeps a copy with this suffix when it truncates a segment to remove a torn record (wal/repair.go)."""
+_SEGMENT_BYTES = 64_000_000
+"""etcd allocates this much for a segment, and begins the next one as soon as its records have filled it."""
 
 
 @dataclass(frozen=True)
@@ -33,21 +38,68 @@ class Remains:
     has_end: bool = False
     """The WAL's end is intact, so the member had no entry beyond those that are known."""
     damage: str = ""
-    """The first damage, as a clause; empty if there is none."""
+    """The first damage, as a clause; empty if there is none. What a power loss leaves behind is not damage."""
+    log: Log | None = None
+    """None unless the records are readable from the first to the last."""
+    is_refused: bool = False
+    """etcd fails on the damage. Otherwise it may start without the entries that are affected."""
+
+    def find_damage(self, applied: int) -> str:
+        """Return `damage`, or a clause about missing entries that the member's database has applied."""
+        if self.log and not self.damage and applied > self.log.last_index:
+            return f"it ends at entry {self.log.last_index}, but the database has applied entry {applied}"
+        return self.damage
 
 
-def read_remains(label: str, segments: Sequence[tuple[str, Content]]) -> Remains:
-    """Return the usable parts of some segments, given by name and content in order. Damage raises no error."""
-    named = [(found, content) for name, content in segments if (found := NAME.fullmatch(name))]
-    reader = _Reader(tuple(content for _, content in named))
-    with progress.task("Verify the WAL", total=sum(map(len, reader.contents))) as task:
-        for position, (name, content) in enumerate(named):
-            if position and int(name[1], 16) != int(named[position - 1][0][1], 16) + 1:
-                reader.note_damage(f"the segment before {name[0]} is missing")
-            reader.read_segment(name[0], position)
+def read_remains(label: str, segments: Sequence[tuple[str, Content]], others: Collection[str] = ()) -> Remains:
+    """Return the usable parts of some segments, given by name and content in order. Damage raises no error.
+
+    `others` has the names of other files in their directory.
+    """
+    named = [(name, content) for name, content in segments if NAME.fullmatch(name)]
+    if not named:
+        return Remains()
+    try:
+        with progress.task("Verify the WAL", total=sum(len(content) for _, content in named)) as task:
+            log, entries = LogReader(0, task.advance).read(named)
+    except DataError as error:
+        found = _read_survivors(label, named)
+        return replace(found, damage=found.damage or str(error), is_refused=not isinstance(error, FalseEndError))
+    if log.begins > max(1, log.read_from) or log.unconfirmed or log.commit > log.last_index:
+        found = _read_survivors(label, named)  # Entries from before a received snapshot are still of use.
+    else:
+        names, ids = frozenset({label}), frozenset({log.node_id} - {0})
+        stretch = Stretch(((label, entries),), log.commit, names, ids, log.conf_changes, log.is_restored)
+        found = Remains((stretch,) if stretch else (), log.cluster_id, log.commit)
+    damage = _judge_end(log, is_repaired=log.end.segment + REPAIRED in others)
+    known, is_refused = max(found.known_index, int(log.end.segment[17:33], 16) - 1), log.commit > log.last_index
+    return Remains(found.stretches, log.cluster_id, known, not damage, damage, log, is_refused)
+
+
+def _judge_end(log: Log, *, is_repaired: bool) -> str:
+    """Return why records may be missing after the last one, as a clause; empty if there is no sign of that."""
+    name, offset, size = log.end.segment, log.end.offset, log.end.size
+    if not offset:
+        return f"{name} has no records"
+    if log.commit > log.last_index:
+        return f"it ends at entry {log.last_index}, before its commit index {log.commit}"
+    if size < _SEGMENT_BYTES and (log.torn or offset == size) and not is_repaired:
+        return f"{name} is truncated: it has {size:,} of {_SEGMENT_BYTES:,} bytes"
+    if offset == size >= _SEGMENT_BYTES:
+        return f"{name} is full, but the next segment is missing"
+    return ""
+
+
+def _read_survivors(label: str, segments: Sequence[tuple[str, Content]]) -> Remains:
+    reader = _Reader(tuple(content for _, content in segments))
+    with progress.task("Search the WAL for intact records", total=sum(map(len, reader.contents))) as task:
+        for position, (name, content) in enumerate(segments):
+            if position and int(name[:16], 16) != int(segments[position - 1][0][:16], 16) + 1:
+                reader.note_damage(f"the segment before {name} is missing")
+            reader.read_segment(name, position)
             release(content)
             task.advance(len(content))
-    return reader.finish(label, int(named[-1][0][2], 16) - 1) if named else Remains()
+    return reader.finish(label, int(segments[-1][0][17:33], 16) - 1)
 
 
 class _Reader:
@@ -83,7 +135,7 @@ class _Reader:
         self._crc = end.crc if self._has_end else None
         if not end.end:
             self.note_damage(f"{name} has no records")
-        elif end.torn:  # among damaged files, this need not be a write that was never acknowledged
+        elif end.torn:  # among other damage, this need not be a write that was never acknowledged
             self.note_damage(f"{name} ends in an incomplete record at byte {end.end}")
         elif is_newest and end.end == end.size:
             # etcd keeps zeros after the records of its newest segment.

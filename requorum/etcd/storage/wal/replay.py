@@ -51,16 +51,26 @@ class Replay:
         self._last_stale = 0  # the last entry of an older leader that is still in the file
         self._queue: list[_Item] = []  # an unconfirmed snapshot or an entry after a gap, then all later records
 
+    @property
+    def is_steady(self) -> bool:
+        """Whether a normal entry that follows the last one in the same term needs no further checks."""
+        return not (self.first is None or self._queue or self._last_stale)
+
     def entry(self, index: int, term: int, kind: int, data: bytes, location: int) -> None:
         """Process an entry record. Raises DataError for a gap or a decreasing term."""
-        is_next = index == self.last + 1 and term == self.last_term
-        if kind or not is_next or self.first is None or self._queue or self._last_stale:
+        if kind or index != self.last + 1 or term != self.last_term or not self.is_steady:
             self._feed(_Item(index, term, kind, data if kind else b"", location))
             return
-        # Fast path: a normal entry that follows the previous one in the same term needs none of `_take_entry`'s checks.
         self.last = index
         if self._above is not None and index > self._above:
             self._record_location(index, location)
+
+    def extend(self, locations: list[int]) -> None:
+        """Process normal entries that follow the last one in the same term, while `is_steady`."""
+        self.last += len(locations)
+        if self._above is not None and (kept := min(len(locations), self.last - self._above)) > 0:
+            self._record_location(self.last - kept + 1, locations[-kept])
+            self._locations.extend(locations[len(locations) - kept + 1 :])
 
     def snapshot_at(self, index: int, term: int) -> None:
         """Process a snapshot record. It takes effect once a hard state confirms it (wal.go, ValidSnapshotEntries)."""

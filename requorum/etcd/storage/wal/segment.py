@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple, TypeAlias
@@ -17,8 +17,8 @@ from typing import NamedTuple, TypeAlias
 import google_crc32c
 
 from requorum.etcd.storage.errors import DataError, FalseEndError
-from requorum.etcd.storage.protobuf import as_varint
-from requorum.etcd.storage.wal.decode import Content, Padded, read_record, release
+from requorum.etcd.storage.protobuf import NUMBER, as_varint
+from requorum.etcd.storage.wal.decode import Content, Padded, read_entry, read_record, release
 
 ENTRY, STATE, CRC = 2, 3, 4
 """Record types. A CRC record starts a segment's chain of checksums."""
@@ -32,9 +32,16 @@ BATCH = 4 << 20
 BATCHED = 1 << 14
 """The most records in a batch. A small record takes more memory than its size on disk."""
 
+Skip: TypeAlias = Callable[[int, int], tuple[int, int]]
+"""Takes an offset and the checksum there, and returns those after the records that it has verified."""
+
+_BETWEEN_SKIPS = 64
 _LENGTH = (1 << 56) - 1
 _ENTRY_OR_STATE = re.compile(rb"\x08[\x02\x03]\x10")
 """The first bytes of an entry or hard state record, after its frame."""
+_record_start = re.compile(rb"\x08([\x02\x03])\x10([\x80-\xff]{0,4}[\x00-\x7f])\x1a(%b)" % NUMBER).match
+_normal_entry = re.compile(rb"\x08\x02\x10%b\x1a%b(?:\x08\x00)?\x10%b\x18%b\x22%b" % ((NUMBER,) * 5)).match
+"""Everything between the frame of a normal entry and its data."""
 _frame_at = struct.Struct("<Q").unpack_from
 
 
@@ -79,13 +86,13 @@ def crc32c(data: bytes, crc: int = 0) -> int:
 
 
 def records(
-    name: str, content: Content, crc: int | None, *, newest: bool, start: int = 0
+    name: str, content: Content, crc: int | None, *, newest: bool, start: int = 0, skip: Skip | None = None
 ) -> Generator[Record, None, SegmentEnd]:
     """Yield the records of a segment, then return where they end.
 
     `name` is used in messages. `crc` is the last checksum of the previous segment, if known. Only the `newest` segment
     may end in a torn record, because etcd repairs no other. To continue an earlier read, pass its `end` as `start` and
-    its `crc`.
+    its `crc`. `skip` is called now and then to take over some records, which are then not yielded.
 
     Raises DataError for a wrong checksum, unless etcd would treat it as a torn last record.
     """
@@ -93,8 +100,8 @@ def records(
     last = start
     begun = start > 0
     stop: _Stop | None = None
-    for batch, stopped in _batches(content, start):
-        stop = stopped
+    while not stop:
+        batch, stop = next(_batches(content, last, _BETWEEN_SKIPS if skip else 0))
         if not batch:
             break
         if not begun:
@@ -109,12 +116,42 @@ def records(
             crc, last = expected, end
             if kind != CRC:
                 yield new(Record, (at, kind, data))
-        if stop:
-            break
+        if skip and not stop:
+            last, crc = skip(last, crc or 0)
     if stop and (why := _why_damaged(content, stop, newest=newest)):
         error = FalseEndError if stop.torn and newest else DataError
         raise error(f"{name}: at byte {stop.at}: expected a complete record, found {stop.found}; {why}")
     return SegmentEnd(crc, stop is not None, last, len(content))
+
+
+def read_run(content: Content, at: int, crc: int, term: int, index: int) -> tuple[int, int, list[int], bytes]:
+    """Verify a run of hard states and of normal entries of one term that follow an index, twice as fast as `records`.
+
+    Return the offset and checksum after the run, the offsets of its entries, and its last hard state, if any. The run
+    ends at anything unusual, which is left to `records`.
+    """
+    extend, prefix = google_crc32c.extend, b"\x10%b\x18" % as_varint(term)
+    offsets, state, limit, length = list[int](), b"", at + BATCH, len(content)
+    while at < limit and (found := _record_start(content, at + 8)):
+        (frame,), (kind, checksum, size) = _frame_at(content, at), found.groups()
+        end = at + 8 + (frame & _LENGTH)
+        after = end + (frame >> 56 & 7 if frame >> 63 else 0)
+        if after > length or (begin := found.end()) >= end or size != as_varint(end - begin):
+            break
+        data, bits = content[begin:end], int.from_bytes(checksum, "little")
+        stored = bits & 0x7F | bits >> 1 & 0x3F80 | bits >> 2 & 0x1F_C000 | bits >> 3 & 0xFE0_0000 | bits >> 32 << 28
+        if extend(crc, data) != stored:
+            break
+        if kind == b"\x03":
+            state = data
+        else:
+            index += 1
+            expected = b"%b%c%b\x22" % (prefix, index & 0x7F | 0x80, as_varint(index >> 7))
+            if not data.startswith(expected, 2 if data.startswith(b"\x08\x00") else 0):
+                break
+            offsets.append(at)
+        at, crc = after, stored
+    return at, crc, offsets, state
 
 
 def surviving_records(content: Content, *, newest: bool) -> Generator[Record, None, SegmentEnd]:
@@ -165,6 +202,15 @@ def record_at(content: Content, at: int) -> bytes:
     """Return the data of a record that was already verified, given the offset of its frame."""
     (frame,) = _frame_at(content, at)
     return read_record(content, at + 8, at + 8 + (frame & _LENGTH))[2]
+
+
+def request_at(content: Content, at: int) -> bytes:
+    """Return the data of a verified entry, given the offset of its frame; empty for a membership change."""
+    end = at + 8 + (_frame_at(content, at)[0] & _LENGTH)
+    if prefix := _normal_entry(content, at + 8, end):
+        return content[prefix.end() : end]
+    _, _, kind, data = read_entry(record_at(content, at))
+    return b"" if kind else data
 
 
 def _initial_crc(name: str, first: _Frame, crc: int | None) -> int:

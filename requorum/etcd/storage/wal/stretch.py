@@ -39,8 +39,9 @@ class Stretch:
     def __iter__(self) -> Iterator[Entry]:
         return chain.from_iterable(entries for _, entries in self.parts)
 
-    def __reversed__(self) -> Iterator[Entry]:
-        return chain.from_iterable(replace(one, locations=one.locations[::-1]) for _, one in reversed(self.parts))
+    def requests_backwards(self) -> Iterator[bytes]:
+        """Yield the data of each entry, newest first. A membership change has none."""
+        return chain.from_iterable(entries.requests_backwards() for _, entries in reversed(self.parts))
 
     @property
     def first(self) -> int:

@@ -1,0 +1,254 @@
+"""Trace the records of a database to the WAL entries that wrote them, newest first.
+
+Invariant: a revision is attributed to the newest remaining entry that could have written it. That is its real writer or a
+later entry that failed. So a healthy database never has a revision left over that is newer than the current entry.
+
+A WAL can have millions of entries. Each record is therefore encoded as the put that would have written it, and searched for
+in the entry's bytes. Only the entries for which that does not settle the matter are decoded.
+"""
+
+from __future__ import annotations
+
+import re
+from array import array
+from collections.abc import Iterator
+from itertools import islice
+from typing import TypeAlias
+
+from requorum.etcd.storage.backend import Db, buckets_of, revision_of
+from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Meta, newest_meta
+from requorum.etcd.storage.bolt_reader import Image, leaves, scan
+from requorum.etcd.storage.mvcc import MAX_LEASE_SECONDS, KeyRange
+from requorum.etcd.storage.protobuf import NUMBER, as_varint, encode_field, parse, signed
+from requorum.etcd.storage.requests import (
+    Auth,
+    Delete,
+    Grant,
+    Put,
+    Range,
+    Request,
+    Revoke,
+    SetAlarm,
+    Txn,
+    possible_writes,
+    read_request,
+)
+from requorum.etcd.storage.wal.stretch import Stretch
+
+_Change: TypeAlias = tuple[bytes, bytes]
+"""A key, and the result of `_encode_put` for its record. That is empty for a deletion."""
+_Revision: TypeAlias = tuple[int, list[_Change]]
+_NO_REVISION: _Revision = (0, [])
+
+_PUT, _TXN = b"\x22", b"\x32"
+_record_fields = re.compile(rb"\x10%b\x18%b\x20%b\x2a(%b)" % ((NUMBER,) * 4)).match
+_put_start = re.compile(rb"\x22(?=(%b))\1\x0a([\x01-\x7f])" % NUMBER).match
+_conditional_txn = re.compile(rb"\x32%b\x0a" % NUMBER).match
+_MAX_TAGS = 9
+"""The most bytes of tags and lengths that precede a put in a request."""
+_SLOTS = (1 << 25) - 1
+"""The mask for a table of hashes. It bounds the memory. A collision can hide a difference, but cannot invent one."""
+_MAX_RANGES = 1000
+"""With more deleted ranges than this, every compacted key is taken to be in one of them."""
+_WITNESSES = 8
+"""So many distinct writes are not all repeated in order and without effect, right after the start of a WAL."""
+
+
+class Trace:
+    """One comparison of a database with the entries up to its consistent index. The methods raise DataError."""
+
+    def __init__(self, image: Image, db: Db, stretch: Stretch) -> None:
+        meta = newest_meta(image[:HEAD])
+        buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
+        leases = scan(image, meta, buckets[b"lease"]) if b"lease" in buckets else ()
+        self.has_match = False
+        """A stored put was traced to an entry."""
+        self._db, self._stretch, self._applied = db, stretch, db.consistent_index or 0
+        self._revisions = _read_revisions(image, meta, buckets[b"key"]) if b"key" in buckets else iter(())
+        self._leases = {int.from_bytes(key, "big", signed=True) for _, key, _ in leases}
+        self._changed_leases: set[int] = set()  # those that a later entry grants or revokes
+        self._has_alarm, self._has_auth = bool(db.alarms), db.auth_enabled
+        self._seen = bytearray(_SLOTS + 1)  # the traced puts, and the keys that a later entry may change
+        self._ranges: set[KeyRange] = set()  # what later entries may delete
+        self._undecoded = array("Q")  # later transactions whose keys are not in `_seen` yet
+
+    def is_consistent(self) -> bool:
+        """Return whether the entries explain every record that they cover, and every certain write is accounted for."""
+        if not self._db.term:  # Before 3.5, only a change to a key advances the stored index.
+            for entry in self._stretch.between(self._applied + 1, self._stretch.last):
+                if not entry.type and entry.data[:1] not in (_PUT, _TXN):
+                    self._note(read_request(entry.data))
+        entries, revisions, seen = self._stretch.between(0, self._applied), self._revisions, self._seen
+        compacted, index = self._db.compact_revision, self._stretch.first + len(entries)
+        revision, changes = next(revisions, _NO_REVISION)
+        newer, matched, is_plausible = 0, index, True
+        for data in entries.requests_backwards():
+            index -= 1
+            is_match = bool(changes) and _has_puts(data, changes)
+            is_settled = is_match and (revision > compacted or data[:1] == _PUT)
+            if not is_settled and self._is_skipped(data, index, revision, changes, is_match=is_match):
+                if not is_match:
+                    continue
+                is_settled = True
+            request = None if is_settled else read_request(data)
+            if is_match or (request and changes and _can_write(request, changes)):
+                if newer - 1 > revision and newer - 1 > compacted:
+                    return False  # A revision is missing that was never compacted.
+                for key, put in changes:
+                    seen[hash(key) & _SLOTS] = seen[hash(put) & _SLOTS] = 1
+                    if put:
+                        self.has_match = True
+                newer, matched = revision, index
+                revision, changes = next(revisions, _NO_REVISION)
+            if request and not self._is_accounted_for(request, revision, changes):
+                is_plausible = False
+                break
+        if is_plausible and not (changes and (self._stretch.needs_no_base or self._has_older_match(matched))):
+            return True
+        # A forced start discards the entries above the commit index, even if the database has applied them.
+        return any(one.forced and index < one.index <= matched for one in self._stretch.changes)
+
+    def _is_skipped(self, data: bytes, index: int, revision: int, changes: list[_Change], *, is_match: bool) -> bool:
+        """Handle a usual request without decoding it, and return whether that was possible."""
+        if not is_match and changes and (not changes[0][1] or changes[0][0] in data):
+            return False
+        if _conditional_txn(data):
+            self._undecoded.append(index)
+            return True
+        if revision < self._db.compact_revision and (put := _put_start(data)):
+            return bool(self._seen[hash(data[put.end() : put.end() + put[2][0]]) & _SLOTS])
+        return False
+
+    def _is_accounted_for(self, request: Request, revision: int, changes: list[_Change]) -> bool:
+        """Return whether the database shows all that a request certainly did. `changes` are the next older ones."""
+        may_refuse = self._has_alarm or self._has_auth
+        if isinstance(request, Grant | Revoke) and self._db.term and request.lease not in self._changed_leases:
+            is_stored = request.lease in self._leases
+            if isinstance(request, Revoke) and is_stored and not may_refuse:
+                return False
+            is_valid = isinstance(request, Grant) and request.lease and request.seconds <= MAX_LEASE_SECONDS
+            if is_valid and not is_stored and not may_refuse:
+                return False
+        for put in () if may_refuse else self._certain_puts(request):
+            if self._seen[hash(_encode_put(put.key, put.value, put.lease)) & _SLOTS]:
+                continue
+            # A compaction removes a record only after all older ones of its key, and only if the key changed again.
+            if revision >= self._db.compact_revision or any(key == put.key for key, _ in changes):
+                return False
+            if not self._may_change_later(put.key, request):
+                return False
+        self._note(request)
+        return True
+
+    def _certain_puts(self, request: Request) -> list[Put]:
+        """Return the puts of a request that has no condition, and no operation that could fail."""
+        operations = request.success if isinstance(request, Txn) and not request.compares else (request,)
+        puts = [one for one in operations if isinstance(one, Put)]
+        if any(isinstance(one, Txn) or (isinstance(one, Range) and one.revision) for one in operations):
+            return []
+        for put in puts:
+            has_lease = not put.lease or (put.lease in self._leases and put.lease not in self._changed_leases)
+            if put.keeps_value or put.keeps_lease or not has_lease:
+                return []
+        return puts
+
+    def _note(self, request: Request) -> None:
+        """Remember what a request means for the entries before it."""
+        if isinstance(request, Grant | Revoke):
+            self._changed_leases.add(request.lease)
+        elif isinstance(request, SetAlarm):
+            self._has_alarm = True
+        elif isinstance(request, Auth):
+            self._has_auth |= request.what == "auth disable"
+        elif self._db.compact_revision:
+            for one in possible_writes(request):
+                self._seen[hash(one.key) & _SLOTS] = 1
+                if isinstance(one, Delete) and one.end and len(self._ranges) < _MAX_RANGES:
+                    self._ranges.add(KeyRange(one.key, one.end))
+
+    def _may_change_later(self, key: bytes, request: Request) -> bool:
+        """Return whether a key that a request puts may have been changed or deleted since."""
+        while self._undecoded and not self._seen[hash(key) & _SLOTS]:
+            index = self._undecoded.pop()
+            self._note(read_request(next(self._stretch.between(index, index).requests_backwards())))
+        if self._seen[hash(key) & _SLOTS] or len(self._ranges) == _MAX_RANGES:
+            return True
+        has_deletion = any(isinstance(one, Delete) for one in possible_writes(request))
+        return has_deletion or any(key in one for one in self._ranges)
+
+    def _has_older_match(self, before: int) -> bool:
+        """Return whether the entries wrote the revisions before an unexplained one, so that they cover it too."""
+        older = islice(self._revisions, 8 * _WITNESSES)
+        (_, changes), witnesses = next(older, _NO_REVISION), set[bytes]()
+        for data in self._stretch.between(0, before - 1).requests_backwards():
+            if not changes or len(witnesses) == _WITNESSES:
+                break
+            key, put = changes[0]
+            if (not put or key in data) and _can_write(request := read_request(data), changes):
+                # Clients often repeat a write in vain if it is only meant to create a key, or during an alarm.
+                compares = request.compares if isinstance(request, Txn) else ()
+                is_update = all(one.target == 2 and not one.result and one.number for one in compares)
+                if is_update and (compares or not self._has_alarm) and put and not self._seen[hash(put) & _SLOTS]:
+                    witnesses.add(put)
+                _, changes = next(older, _NO_REVISION)
+        return len(witnesses) == _WITNESSES
+
+
+def _has_puts(data: bytes, changes: list[_Change]) -> bool:
+    """Return whether a request, or a branch after its conditions, consists of the puts of these changes."""
+    end = 0
+    for _, put in changes:
+        start = data.find(put, end) if put else -1
+        if start < 0 or (start > end + _MAX_TAGS and (end or not _conditional_txn(data))):
+            return False
+        end = start + len(put)
+    return data[end : end + 1] != b"\x12"  # the tag of a further operation
+
+
+def _can_write(request: Request, changes: list[_Change]) -> bool:
+    writes = list(possible_writes(request))
+    ranges = [KeyRange(one.key, one.end) for one in writes if isinstance(one, Delete)]
+    puts = {
+        (one.key, None if one.keeps_value else one.value, None if one.keeps_lease else one.lease)
+        for one in writes
+        if isinstance(one, Put)
+    }
+    for key, put in changes:
+        if put:
+            stored = parse(parse(_PUT + put).bytes(4))
+            values, leases = (stored.bytes(2), None), (signed(stored.number(3)), None)
+            if not any((key, value, lease) in puts for value in values for lease in leases):
+                return False
+        elif not any(key in deleted for deleted in ranges):
+            return False
+    return True
+
+
+def _encode_put(key: bytes, value: bytes, lease: int) -> bytes:
+    """Return a put as etcd encodes it inside a request, from its length on."""
+    put = b"".join(encode_field(tag, one) for tag, one in enumerate((key, value, lease % (1 << 64)), 1) if one)
+    return as_varint(len(put)) + put
+
+
+def _read_revisions(image: Image, meta: Meta, bucket: Bucket) -> Iterator[_Revision]:
+    """Yield each revision with its changes in order, newest first. The empty record of a bump is left out."""
+    current, changes = b"", list[_Change]()
+    for leaf in leaves(image, meta, bucket, backwards=True):
+        for _, name, record in reversed(leaf.items()):
+            if name[:8] != current:
+                if changes:
+                    yield int.from_bytes(current, "big"), changes[::-1]
+                current, changes = name[:8], []
+            # The usual record has a short key, and ends with its value.
+            if len(name) == 17 and len(record) > 1 and record[0] == 0x0A and 0 < record[1] < 0x80:
+                end = record[1] + 2
+                fields = _record_fields(record, end)
+                if fields and fields[1] == as_varint(len(record) - fields.end()):
+                    put = b"%b\x12%b" % (record[:end], record[fields.start(1) :])
+                    changes.append((record[2:end], as_varint(len(put)) + put))
+                    continue
+            stored, is_deletion = parse(record), revision_of(name)[1]
+            if key := stored.bytes(1):
+                changes.append((key, b"" if is_deletion else _encode_put(key, stored.bytes(5), stored.number(6))))
+    if changes:
+        yield int.from_bytes(current, "big"), changes[::-1]
