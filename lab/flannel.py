@@ -55,6 +55,9 @@ _REQUIRED = """\
 # On each boot, RequiredBy=docker.service takes effect only once flanneld is ready. With the real unit it applies from
 # the start, so if etcd runs in Docker and all hosts boot at once, they deadlock.
 ExecStartPost=/bin/systemctl --runtime add-requires docker.service flanneld.service
+# Docker is ordered after flanneld, so at boot it starts only once flanneld's first start has timed out.
+TimeoutStartSec=10s
+RestartSec=5s
 """
 
 _FORMATS = (
