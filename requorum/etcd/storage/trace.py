@@ -226,7 +226,8 @@ def _can_write(request: Request, changes: list[_Change]) -> bool:
 
 def _encode_put(key: bytes, value: bytes, lease: int) -> bytes:
     """Return a put as etcd encodes it inside a request, from its length on."""
-    put = b"".join(encode_field(tag, one) for tag, one in enumerate((key, value, lease % (1 << 64)), 1) if one)
+    fields: tuple[bytes | int, ...] = (key, value, lease % (1 << 64))
+    put = b"".join(encode_field(tag, one) for tag, one in enumerate(fields, 1) if one)
     return as_varint(len(put)) + put
 
 

@@ -65,7 +65,7 @@ def read_remains(label: str, segments: Sequence[tuple[str, Content]], others: Co
     except DataError as error:
         found = _read_survivors(label, named)
         return replace(found, damage=found.damage or str(error), is_refused=not isinstance(error, FalseEndError))
-    if log.begins > max(1, log.read_from) or log.unconfirmed or log.commit > log.last_index:
+    if not 0 < log.begins <= max(1, log.read_from) or log.unconfirmed or log.commit > log.last_index:
         found = _read_survivors(label, named)  # Entries from before a received snapshot are still of use.
     else:
         names, ids = frozenset({label}), frozenset({log.node_id} - {0})
