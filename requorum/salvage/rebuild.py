@@ -69,7 +69,7 @@ def rebuild(
         needed = decisions_for(chosen)
         if (decided | needed) != decided:
             raise _undecided(chosen, decided, f"{advice.command(RESCUE if rescue else target)} {needed}")
-        chosen = sources.write_rescue(chosen)
+        chosen = sources.write_base(chosen)
         try:
             return _carry_out(chosen, find_writer(chosen, sources.provider), etcd, into)
         except SnapshotError as error:

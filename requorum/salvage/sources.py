@@ -58,11 +58,11 @@ class Replay:
     is_current: bool = True
     """This is the members' history, and not one that a restore has replaced."""
     rescue: Rescue | None = None
-    """If this is set, there are no entries, and no base until `Sources.write_rescue` has made it."""
+    """If this is set, there are no entries, and no base until `Sources.write_base` has made it."""
     alternative: str = ""
     """If there is a choice between a rescue and intact data, the one that was not taken, with its command."""
     is_rewound: bool = False
-    """The revision is in the past of the base. `Sources.write_rescue` replaces the base with that revision."""
+    """The revision is in the past of the base. `Sources.write_base` replaces the base with that revision."""
 
     @property
     def loss_summary(self) -> tuple[str, ...]:
@@ -147,7 +147,7 @@ class Sources:
             rescue=found,
         )
 
-    def write_rescue(self, chosen: Replay) -> Replay:
+    def write_base(self, chosen: Replay) -> Replay:
         """Return a rescue or a rewind with its verified result as the base, and any other replay as it is.
 
         Raises like `choose`.
@@ -266,7 +266,9 @@ class Sources:
 
     def _choose(self, target: int | None) -> Replay:
         bases = [base for base in self._candidates() if target is None or base.revision <= target]
-        log = self._wals.read(max((base.index for base in bases), default=0))
+        # A member's database has no checksum, so it is compared with all of the WAL, as `inspect` does.
+        needs_all = any(base.owner for base in bases)
+        log = self._wals.read(0 if needs_all else max((base.index for base in bases), default=0))
         reach = self._search(log, bases, target)
         if reach is None or not reach.is_current or (target is None and reach.last_index < log.last_index):
             log = self._wals.read()

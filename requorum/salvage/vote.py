@@ -65,7 +65,7 @@ class Vote:
     def _compare(self, bases: dict[Member, Base]) -> Disagreement:
         if len(bases) < 2:
             return Disagreement()
-        log = self._provider.wals.read(max(base.index for base in bases.values()))
+        log = self._provider.wals.read()
         ids = {wal.member: node for wal in log.members for one in wal.remains.stretches for node in one.node_ids}
         strangers = {wal.member for wal in log.strangers}
         try:

@@ -126,7 +126,7 @@ def test_a_cluster_uses_the_past_only_if_no_wal_leads_there(recorded: list[Recor
         for given in (None, one.snapshot):
             with hosts.sources(given) as sources:
                 assert f"--to-revision {target} " in describe_history(sources.reachable(), b"/app/", 10)
-                chosen = sources.write_rescue(sources.choose(target))
+                chosen = sources.write_base(sources.choose(target))
                 assert (chosen.base.revision, chosen.base.key_count) == (target, len(one.keys[target]))
                 assert NOT_REWOUND in chosen.notes
                 assert chosen.base.consistent_index == 0  # Otherwise a WAL might seem to continue it.
@@ -145,7 +145,7 @@ def test_a_serving_member_sends_its_past(
             monkeypatch.setenv("etcd_client_urls", f"http://127.0.0.1:{member.client_port}")
             with hosts.sources() as sources:
                 assert f"--undelete /app/ --from-revision {target}" in describe_history(sources.reachable(), b"", 99)
-                chosen = sources.write_rescue(sources.choose(target))
+                chosen = sources.write_base(sources.choose(target))
                 assert (chosen.base.revision, chosen.base.key_count) == (target, len(one.keys[target]))
                 assert "still accepts writes" in str(chosen.losses)
             with monkeypatch.context() as broken:

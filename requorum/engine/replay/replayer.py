@@ -136,7 +136,7 @@ class Replayer:
             self.carry_out()
 
     def _adopt(self, sources: Sources, chosen: Replay, asked: Replayed) -> Snapshot:
-        chosen = sources.write_rescue(chosen)
+        chosen = sources.write_base(chosen)
         predicted = self._predict(chosen, asked, sources.highest_revision)
         if chosen.rescue:  # There is no other base to try, so the restore's own trial is enough.
             return replace(predicted, uncertain_file=self._list_uncertain(chosen.rescue))

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Literal
 
 from requorum import progress
+from requorum.backups.database_file import Database, inspect_database
 from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.ancestry import count_writes, is_produced_by
@@ -22,7 +23,6 @@ from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import capabilities
 from requorum.salvage.input_files import map_segment
 from requorum.salvage.inputs import Input
-from requorum.salvage.inspection.database import Database, inspect_database
 
 Start = Literal["yes", "no", "unsafe", "after-restore"]
 """Whether etcd would start. With `unsafe`, it may start without an error and lose writes."""
@@ -97,7 +97,7 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
             database = inspect_database(files.enter_context(source.database.open("rb")), is_member=is_member)
         found = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
-            found.add_damage(database.damage, "yes" if is_member and not database.size else "no")
+            found.add_damage(database.damage, "yes" if is_member and not database.size else database.starts)
         if is_member:
             paths = {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
             _read_wal(found, paths, files)
