@@ -76,10 +76,11 @@ class Database:
         """Its revision, its position and its members."""
         return self.store.db if self.store else None
 
-    def list_findings(self, unapplied_writes: int) -> Iterator[Finding]:
+    def list_findings(self, unapplied_writes: int, *, is_restored: bool = False) -> Iterator[Finding]:
         """Yield what was found besides `damage`, given how many writes the WAL has beyond the database.
 
         This reads the free pages. Each sign of lost keys there can be harmless, so only two together count as damage.
+        `is_restored` means that a WAL has confirmed every write since a restore. The snapshot then explains both signs.
         """
         if self.damage or not (self.image and self.store):
             return
@@ -92,13 +93,13 @@ class Database:
         more = f"Free pages have about {lost:,} keys that the database lacks, while it has only {keys:,}."
         later = f"Free pages have revisions up to {free.revision}, but the database ends at {db.revision}."
         remedy = "keep etcd stopped, and salvage these files with `--rescue`."
-        if lost and is_behind:
+        if lost and is_behind and not is_restored:
             yield Finding(f"{more} {later}", "unsafe", True)
         elif self.begins_late and free.has_first_revision:
             yield Finding(
                 "Free pages have keys that the database lacks, although it was never compacted.", "unsafe", True
             )
-        elif lost:
+        elif lost and not is_behind:
             yield Finding(f"{more} Unless they were deleted on purpose, {remedy}", None, True)
         elif is_behind:
             cause = "An interrupted write or a restore can cause that."

@@ -64,13 +64,16 @@ def read_local(path: Path | str, reader: Generator[list[Range], list[bytes], Val
         return serve_image(reader, FileImage(file))
 
 
-def read_file(path: Path, label: str) -> Snapshot:
-    """Judge a regular file, and describe it. Raises SnapshotError if it has any damage."""
+def read_file(path: Path, label: str, *, is_predicted: bool = False) -> Snapshot:
+    """Judge a regular file, and describe it. Raises SnapshotError if it has any damage.
+
+    With `is_predicted`, the caller knows which keys the file must have, so its free pages are not searched for lost ones.
+    """
     with open_database(path, label) as found:
         if found.damage == NO_META:
             summary = f"{label} is not an etcd v3 snapshot or database, or its first pages are damaged."
             raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
-        if fault := found.find_fault(has_wal=False):
+        if fault := found.damage if is_predicted else found.find_fault(has_wal=False):
             raise damaged(label, as_clause(fault))
         if found.flaws:
             salvage = invocation.subcommand(f"salvage {shlex.quote(label)} -o salvaged.db")

@@ -92,7 +92,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.salvage.last_resort import list_uncertain, summarize
     from requorum.salvage.local_etcd import find_etcd
     from requorum.salvage.output import OutputError, check_output, listing_beside, write_output
-    from requorum.salvage.rebuild import open_sources, rebuild
+    from requorum.salvage.rebuild import describe_inputs, open_sources, rebuild
 
     try:
         identities = parse_identity_paths(args.identity)
@@ -118,7 +118,7 @@ def run(args: argparse.Namespace) -> int:
             has_begun, into = True, cleanup.enter_context(temp_directory())
             sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else "", args.prefer))
             made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
-            chosen, listing = made.chosen, None
+            chosen, listing, notes = made.chosen, None, describe_inputs(inputs, sources)
             if chosen.rescue and summarize(chosen.rescue).has_list:
                 listing = cleanup.enter_context(listing_beside(args.output, list_uncertain(chosen.rescue)))
             args.document["sha256"] = write_output(made.database, args.output, inputs)
@@ -135,7 +135,6 @@ def run(args: argparse.Namespace) -> int:
         warn("next", error.advice)
         return FAILED
     args.document["uncertain_file"] = str(listing.absolute()) if listing else ""
-    notes = [note for one in inputs for note in one.notes]
     _report(args, made, etcd.version if etcd else "", sources.highest_revision, notes)
     return 0
 

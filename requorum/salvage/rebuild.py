@@ -17,6 +17,7 @@ from requorum.problems import Problem
 from requorum.salvage.advice import Advice
 from requorum.salvage.alarms import clear_alarms, describe_alarms, find_quota
 from requorum.salvage.inputs import Input
+from requorum.salvage.inspection.member import find_start_damage
 from requorum.salvage.last_resort import summarize
 from requorum.salvage.local_etcd import LocalSandbox
 from requorum.salvage.paths import PathProvider
@@ -106,6 +107,16 @@ def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path
         etcd.try_out(result)
         tried_with = etcd.version
     return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota)
+
+
+def describe_inputs(inputs: Sequence[Input], sources: Sources) -> list[str]:
+    """Return the remarks about the inputs, and the damage that stops etcd's start but not a salvage."""
+    logs = {wal.member.name: wal.remains.log for wal in sources.provider.wals.read().members}
+    notes = [note for one in inputs for note in one.notes]
+    for one in inputs:
+        if log := logs.get(one.label):
+            notes += (f"{one.label}: {sentence}" for sentence in find_start_damage(one, log))
+    return notes
 
 
 def decisions_for(chosen: Replay) -> Decisions:

@@ -71,7 +71,7 @@ class Sandbox(ABC):
                 raise self._failure(f"etcd stopped before the last entry.\n{errors}")
         except DataError as error:
             raise self._failure(str(error)) from None
-        result = read_file(path, f"replayed to revision {revision}")
+        result = read_file(path, f"replayed to revision {revision}", is_predicted=True)
         require(self.check_result(result, revision, key_count))
         return replace(
             result,

@@ -125,7 +125,7 @@ class Sources:
         for base in self._bases.own:
             self._bases.file_of(base)  # before the WAL, which then has what a running etcd wrote during the copy
         log = self._wals.read()
-        self._vote.hold()
+        differing = self._vote.hold()
         found = last_resort.plan_from(self.provider, [self._given] if self._given else self._backups(log))
         revision, index = found.revision, found.last_index
         timeline = Timeline(revision, revision, [index], [found.last_term], [found.key_count], (), ())
@@ -133,6 +133,7 @@ class Sources:
             self.highest_revision, found.highest_revision, revision + max(0, log.last_index - index)
         )
         notes = [*findings.describe_damage(log, self._known(), {}), *found.notes, *self._describe_unread()]
+        tie = [f"{differing.describe()} No majority decides."] if differing and not differing.outvoted else []
         return Replay(
             base=None,
             wal_label=found.wal_label,
@@ -142,7 +143,7 @@ class Sources:
             last_term=found.last_term,
             revision=revision,
             key_count=found.key_count,
-            losses=(*found.losses, *self._losses(Reach(Base(index=index), Stretch(), timeline), revision, log)),
+            losses=(*found.losses, *tie, *self._losses(Reach(Base(index=index), Stretch(), timeline), revision, log)),
             notes=tuple(notes),
             rescue=found,
         )

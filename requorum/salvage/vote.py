@@ -54,12 +54,11 @@ class Vote:
 
     def _newest_intact(self) -> dict[Member, Base]:
         bases = self._provider.bases
-        own = [base for base in bases.own if base.revision > 1 and not base.fault and not base.is_in_use]
         found: dict[Member, Base] = {}
-        if len({base.owner for base in own}) > 1:
-            for base in sorted(own, key=lambda base: -base.index):
-                if base.owner and base.owner not in found and bases.verify(base):
-                    found[base.owner] = base
+        for base in sorted(bases.own, key=lambda base: -base.index):
+            is_wanted = base.owner not in found and not base.is_in_use
+            if base.owner and is_wanted and bases.verify(base) and base.revision > 1:
+                found[base.owner] = base
         return found
 
     def _compare(self, bases: dict[Member, Base]) -> Disagreement:

@@ -125,3 +125,13 @@ def test_the_wal_decides_between_two_members(copies, run):
 
 def test_an_unknown_preference_is_wrong_input(run):
     assert run("salvage m0 m1 -o out.db --prefer m7")["exit"] == 4
+
+
+def test_a_changed_value_in_the_newest_record_is_outvoted(members, copies, run):
+    """Without WALs, that record also has to show that the databases share a history."""
+    content = (members.parent / "seed.db").read_bytes()[:-32]
+    for name, value in (("a", b"wrong"), ("b", b"right"), ("c", b"right")):
+        (copies / f"{name}.db").write_bytes(content.replace(b"/third=right", b"/third=" + value))
+    assert run("inspect a.db b.db c.db")["differing_keys"] == ["/third"]
+    assert run("salvage a.db b.db c.db -o out.db --accept-loss")["base"] == "b.db"
+    assert "No majority decides" in " ".join(run("salvage a.db b.db --rescue -o other.db --accept-loss")["losses"])

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import hashlib
 import random
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from requorum.etcd.storage.bolt_pages import newest_meta
+from requorum.backups.snapshot_file import SnapshotError, read_file
+from requorum.etcd.storage.bolt_pages import encode_meta, newest_meta
+from requorum.salvage.advice import PathAdvice
 from requorum.salvage.inputs import open_inputs
 from requorum.salvage.inspection.member import Inspection, inspect_input
+from requorum.salvage.local_etcd import find_etcd
 from tests.database_damage import damage
 from tests.tail.rescue_member import DATABASE, EVERYTHING, copy_when_committed, single_member
 from tests.tail.tail_cluster import Etcd, b64
@@ -29,6 +34,7 @@ def folder(etcds: list[Etcd], tmp_path_factory: pytest.TempPathFactory) -> Itera
             copy_when_committed(member, revision, cluster.folder / stage)
             return revision
 
+        keep("first")
         for stage in ("filled", "updated", "updated again"):
             for start in range(0, 1000, 50):
                 puts = [{"key": b64(b"/app/%d" % n), "value": b64(b"v" * 300)} for n in range(start, start + 50)]
@@ -73,3 +79,18 @@ def test_later_revisions_are_reported_unless_the_wal_has_them(folder: Path, tmp_
     assert (alone.may_have_lost_keys, alone.damage) == (True, [])
     assert f"revisions up to {inspect(folder / 'last').revision}, but" in alone.notes[-1]
     assert not inspect(folder / "m0").may_have_lost_keys
+
+
+def test_the_snapshot_of_a_busy_member_passes_its_trial(etcds: list[Etcd], folder: Path, tmp_path: Path) -> None:
+    """While etcd sends a snapshot, it writes later keys to the free pages. Only the checksum shows that this is harmless."""
+    first, later = (folder / "first").read_bytes(), (folder / "filled").read_bytes()
+    meta = newest_meta(first)
+    end, grown = meta.pages * meta.page_size, replace(meta, pages=len(later) // meta.page_size)
+    metas = [encode_meta(replace(grown, txid=txid)) for txid in (8, 9)]
+    pages = b"".join(metas) + first[2 * meta.page_size : end] + later[end:]
+    (tmp_path / "db").write_bytes(pages)
+    with pytest.raises(SnapshotError, match="keys that the database lacks"):
+        read_file(tmp_path / "db", "db")
+    (tmp_path / "busy.db").write_bytes(pages + hashlib.sha256(pages).digest())
+    etcd = find_etcd(str(etcds[-1].folder / "etcd"), PathAdvice(()))
+    etcd.try_out(read_file(tmp_path / "busy.db", "busy.db"))

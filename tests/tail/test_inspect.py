@@ -258,3 +258,20 @@ def test_the_prediction_matches_etcd(etcds: list[Etcd], inspect: Inspect, tmp_pa
                 if is_able_to_start(copy) == (predicted == "no"):
                     wrong.append((etcd.version, damage, predicted))
     assert wrong == []
+
+
+@pytest.mark.parametrize(("value", "older"), [(b"X" * 100, 1), (bytes(100), 0)], ids=["other bytes", "zeros"])
+def test_a_changed_value_is_found_at_the_start_of_a_wal(etcds: list[Etcd], tmp_path: Path, value: bytes, older: int):
+    """Few older entries show that the WAL covers the write, and it might have failed."""
+    with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
+        [one] = cluster.members
+        for name in (b"a", b"b", b"c", b"d"):
+            is_absent = {"key": b64(name), "target": "MOD", "mod_revision": 0}
+            put = {"request_put": {"key": b64(name), "value": b64(name * 100)}}
+            one.client(30).call("kv/txn", compare=[is_absent], success=[put])
+        stop(one)
+        image = (one.data / "member/snap/db").read_bytes()
+        [stretch] = read_remains("", [(path.name, path.read_bytes()) for path in one.data.rglob("*.wal")]).stretches
+    stretch = stretch.between(next(entry.index for entry in stretch if b"c" * 100 in entry.data) - older, stretch.last)
+    assert is_produced_by(image, stretch) is True
+    assert is_produced_by(image.replace(b"c" * 100, value), stretch) is False

@@ -68,6 +68,7 @@ def _requests(entries: Iterable[Entry]) -> Iterator[Request]:
 def have_common_record(one: Image, other: Image) -> bool | None:
     """Return whether the older of two databases has the newer one's last record up to its own revision.
 
+    If only some of its bytes differ, they may be damaged, so the record before it decides.
     Return None if a compaction may have removed it. Raises DataError.
     """
     summaries = [(serve_image(read_db(), image), image) for image in (one, other)]
@@ -77,4 +78,7 @@ def have_common_record(one: Image, other: Image) -> bool | None:
         return None
     own = serve_image(read_record(record[1]), older)
     may_be_compacted = (not own or own[1] != record[1]) and revision_of(record[1])[0] <= db.compact_revision
-    return None if may_be_compacted else record == own
+    if may_be_compacted or not own or own == record or (own[1], len(own[2])) != (record[1], len(record[2])):
+        return None if may_be_compacted else record == own
+    before = [serve_image(read_record(record[1][:8]), image) for image in (older, newer)]
+    return before[0] is not None and before[0] == before[1]

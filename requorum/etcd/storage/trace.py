@@ -52,6 +52,7 @@ _MAX_RANGES = 1000
 """With more deleted ranges than this, every compacted key is taken to be in one of them."""
 _WITNESSES = 8
 """So many distinct writes are not all repeated in order and without effect, right after the start of a WAL."""
+_ZEROS = bytes(64)
 
 
 class Trace:
@@ -103,7 +104,7 @@ class Trace:
             if request and not self._is_accounted_for(request, revision, changes):
                 is_plausible = False
                 break
-        if is_plausible and not (changes and (self._stretch.needs_no_base or self._has_older_match(matched))):
+        if is_plausible and not (changes and (self._stretch.needs_no_base or self._is_covered(changes, matched))):
             return True
         # A forced start discards the entries above the commit index, even if the database has applied them.
         return any(one.forced and index < one.index <= matched for one in self._stretch.changes)
@@ -176,15 +177,25 @@ class Trace:
         has_deletion = any(isinstance(one, Delete) for one in possible_writes(request))
         return has_deletion or any(key in one for one in self._ranges)
 
-    def _has_older_match(self, before: int) -> bool:
-        """Return whether the entries wrote the revisions before an unexplained one, so that they cover it too."""
+    def _is_covered(self, unexplained: list[_Change], before: int) -> bool:
+        """Return whether the entries cover a revision that none of them explains.
+
+        They do if they wrote several older revisions. One is enough if an entry after it differs from the unexplained
+        revision only in the bytes of a value. None is needed if those bytes have turned into zeros.
+        """
         older = islice(self._revisions, 8 * _WITNESSES)
-        (_, changes), witnesses = next(older, _NO_REVISION), set[bytes]()
+        (_, changes), witnesses, has_similar = next(older, _NO_REVISION), set[bytes](), False
         for data in self._stretch.between(0, before - 1).requests_backwards():
-            if not changes or len(witnesses) == _WITNESSES:
+            for stored, written in _find_similar(data, unexplained):
+                if _ZEROS in stored and _ZEROS not in written:
+                    return True
+                has_similar = True
+            if len(witnesses) == _WITNESSES:
                 break
-            key, put = changes[0]
-            if (not put or key in data) and _can_write(request := read_request(data), changes):
+            key, put = changes[0] if changes else (b"", b"")
+            if key and (not put or key in data) and _can_write(request := read_request(data), changes):
+                if has_similar and put and not self._seen[hash(put) & _SLOTS]:
+                    return True
                 # Clients often repeat a write in vain if it is only meant to create a key, or during an alarm.
                 compares = request.compares if isinstance(request, Txn) else ()
                 is_update = all(one.target == 2 and not one.result and one.number for one in compares)
@@ -192,6 +203,14 @@ class Trace:
                     witnesses.add(put)
                 _, changes = next(older, _NO_REVISION)
         return len(witnesses) == _WITNESSES
+
+
+def _find_similar(data: bytes, changes: list[_Change]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield each stored put with the put in a request that has its key and length, but another value."""
+    for key, put in changes:
+        start = data.find(put[: put.find(key) + len(key)]) if put else -1
+        if start >= 0 and (written := data[start : start + len(put)]) != put:
+            yield put, written
 
 
 def _has_puts(data: bytes, changes: list[_Change]) -> bool:

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Literal
 
 from requorum import progress
-from requorum.backups.database_file import Database, inspect_database
+from requorum.backups.database_file import Database, FileImage, inspect_database
+from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.ancestry import count_writes, is_produced_by
@@ -98,13 +99,14 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
         found = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
             found.add_damage(database.damage, "yes" if is_member and not database.size else database.starts)
+        is_restored = False
         if is_member:
-            paths = {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
+            paths = _list_files(source)
             _read_wal(found, paths, files)
-            _compare_with_wal(found)
+            is_restored = _compare_with_wal(found) and bool(found.log and found.log.is_restored)
             if found.log:
                 _check_startup(found, found.log, paths)
-        for one in database.list_findings(found.unapplied_writes or 0):
+        for one in database.list_findings(found.unapplied_writes or 0, is_restored=is_restored):
             found.may_have_lost_keys |= one.may_have_lost_keys
             if one.starts:
                 found.add_damage(one.sentence, one.starts)
@@ -113,6 +115,22 @@ def inspect_input(source: Input, files: ExitStack) -> Inspection:
     except OSError as error:
         raise unreadable(str(error.filename or source.label), error) from None
     return found
+
+
+def find_start_damage(source: Input, log: Log) -> list[str]:
+    """Return what `inspect_input` finds in a member's Raft snapshots, and in how they fit its other files."""
+    found = Inspection(source, Database())
+    with suppress(DataError, OSError), ExitStack() as files:  # An unreadable database is reported by its own judgment.
+        if source.database:
+            image = FileImage(files.enter_context(source.database.open("rb")))
+            store = SnapshotStore(image)
+            found.database = Database(image, source.database.stat().st_size, store, store.etcd_version)
+        _check_startup(found, log, _list_files(source))
+    return found.damage
+
+
+def _list_files(source: Input) -> dict[str, Path]:
+    return {path.name: path for one in (source.snap_dir, source.wal_dir) if one for path in one.iterdir()}
 
 
 def _read_wal(found: Inspection, paths: dict[str, Path], files: ExitStack) -> None:
@@ -131,7 +149,8 @@ def _read_wal(found: Inspection, paths: dict[str, Path], files: ExitStack) -> No
         found.notes.append("The last record of the WAL is incomplete, as after a power loss. etcd discards it.")
 
 
-def _compare_with_wal(found: Inspection) -> None:
+def _compare_with_wal(found: Inspection) -> bool:
+    """Record any difference as damage, and return whether the WAL confirms the database."""
     database = found.database
     for stretch in found.stretches:
         if database.damage or not database.image or not stretch.first <= found.applied <= stretch.last:
@@ -145,6 +164,9 @@ def _compare_with_wal(found: Inspection) -> None:
         if is_produced is False:
             database.damage = f"The database has other writes than the WAL has up to entry {found.applied}."
             found.add_damage(database.damage, "unsafe")
+        elif is_produced:
+            return True
+    return False
 
 
 def _check_startup(found: Inspection, log: Log, paths: dict[str, Path]) -> None:

@@ -86,7 +86,7 @@ def _judge_end(log: Log, *, is_repaired: bool) -> str:
     if size < _SEGMENT_BYTES and (log.torn or offset == size) and not is_repaired:
         return f"{name} is truncated: it has {size:,} of {_SEGMENT_BYTES:,} bytes"
     if offset == size >= _SEGMENT_BYTES:
-        return f"{name} is full, but the next segment is missing"
+        return f"{name} is full, so either the next segment is missing or etcd died before it began one"
     return ""
 
 
