@@ -161,7 +161,7 @@ class Entries:
 class LogReader:
     """Reads a WAL, and later only the records that were appended to its newest segment."""
 
-    def __init__(self, above: int | None, advance: Callable[[int], None] = lambda _: None) -> None:
+    def __init__(self, above: int | None, advance: Callable[[int], None] | None = None) -> None:
         """`advance` is called with the size of each segment that has been read."""
         self.above, self._advance = above, advance
         self.offset = 0
@@ -202,7 +202,8 @@ class LogReader:
             found = records(name, content, self._crc, newest=is_newest, start=self.offset, skip=skip)
             segment_end = self._feed(name, found, self._replay, visit)
             release(content)
-            self._advance(len(content))
+            if self._advance:
+                self._advance(len(content))
             self._crc = segment_end.crc
             if is_newest:
                 break
