@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.backups.snapshot_file import SnapshotError, read_local
+from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
 from requorum.diagnosis.restore.found_snapshots import FoundSnapshot
 from requorum.engine.snapshots.search import search_backups, search_bucket, search_host
 from requorum.engine.snapshots.source import SnapshotSource
@@ -146,6 +146,27 @@ class _HostBases(Bases):
             if one.revision is not None and one.source not in own
         ]
 
+    def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
+        if base.owner:
+            return self._fetch_snapshot(base.owner.name, base.source, copy)
+        return self._fetch_copy(base, copy)
+
+    def _fetch_snapshot(self, host: str, source: str, copy: ExitStack) -> Snapshot | str:
+        """Ask a serving member for its database, because a copy of the file could be torn."""
+        try:
+            path, directory = source.removeprefix(f"{host}:"), copy.enter_context(temp_directory())
+            found = read_file(fetch_database(self._remotes[host], path, directory, is_serving=True), source)
+            if found.has_checksum:
+                return replace(found, modified_at=None)
+        except LocalDiskFullError:
+            raise
+        except (RemoteError, DataError, SnapshotError):
+            pass
+        return (
+            f"{host} did not send a complete snapshot, so the history inside its database was not read. "
+            "Save one with `requorum backup`, and name it with `--restore`."
+        )
+
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         facts = next(one for one in self._hosts if one.name == member.name)
         try:
@@ -196,7 +217,7 @@ class _HostBases(Bases):
                 raise _unfetched(host, path, str(error)) from None
         return self._files[base]
 
-    def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
+    def _fetch_copy(self, base: Base, copy: ExitStack) -> Snapshot | str:
         identities = self._inventory.backup.identities
         source = SnapshotSource(base.source, self._inventory.cluster, self._remotes, identities=identities)
         copy.callback(source.close)
