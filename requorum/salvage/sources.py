@@ -18,9 +18,11 @@ from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.ancestry import count_writes
+from requorum.etcd.storage.deletions import group_deletions
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.timeline import Timeline
 from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.facts.shell import PROBE
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.salvage import findings, last_resort, rewind
@@ -280,7 +282,7 @@ class Sources:
         if target is not None and not (reach and reach.is_current):
             later = [base for base in self._candidates() if base.revision > target] + self._serving
             past = self._search(log, [base for base in later if base.compacted <= target], target, in_past=True)
-            reach = past if reach is None or (past and past.is_current) else reach
+            reach = past if reach is None or (past and past.is_current and _undoes_deletion(past, target)) else reach
         if reach is None or (target is None and self._newer_copy(log, reach)):
             raise self._refusal(log, target, reach)
         if target is None:
@@ -528,6 +530,12 @@ def _usable(bases: Sequence[Base]) -> list[Base]:
 
 def _covers(reach: Reach, base: Base) -> bool:
     return max(1, base.compacted) in reach.timeline and base.revision in reach.timeline
+
+
+def _undoes_deletion(reach: Reach, revision: int) -> bool:
+    """Return whether `history` offers this revision. Any other number that old data has too is taken to mean that data."""
+    groups = group_deletions(reach.timeline)
+    return any(one.before == revision and not one.common_prefix.startswith(PROBE.encode()) for one in groups)
 
 
 def _overlap(one: Reach, other: Reach) -> bool:

@@ -111,7 +111,7 @@ def test_member_that_crashes_on_readable_files_is_salvaged(labs: Labs) -> None:
     offsets = "grep -abo /large/10 snap/db | cut -d: -f1"
     tear = "dd if=/dev/zero of=snap/db bs=4096 seek=$((at / 4096)) count=1 conv=notrunc"
     damage(lab, f"for at in $({offsets}); do {tear}; done")
-    assert "has to be replaced or salvaged" in run(lab).flat
+    assert "has to be replaced, or the cluster rebuilt" in run(lab).flat
     assert_succeeded(run(lab), "This run will salvage", "Data loss: None.")
     assert_restored(lab, original)
 
