@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import posixpath
 import re
+import shlex
 from collections.abc import Sequence
 
+from requorum import invocation
 from requorum.facts.containers.docker import Container, members
 from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.offline import advise_salvage, find_data_dir
+from requorum.facts.deployment.offline import GUIDE, advise_salvage, find_data_dir
 from requorum.problems import Problem
 
 _DISTRIBUTIONS = {"k3s": ("k3s", "k3s.service"), "rke2": ("RKE2", "rke2-server.service")}
@@ -123,16 +125,19 @@ def _other_containers(found: Discovered, images: Sequence[str]) -> list[str]:
 
 
 def _distribution(host: str, program: str, paths: Sequence[str], root: str = "") -> Problem:
-    data_dir = posixpath.join(root or f"/var/lib/rancher/{program}", "server/db/etcd")
+    """Return the refusal of k3s or RKE2. The guide has the restore, whose commands are unsafe without their conditions."""
+    server_dir = posixpath.join(root or f"/var/lib/rancher/{program}", "server")
     name, unit = _DISTRIBUTIONS[program]
+    leftover = " Its etcd keeps running, so end that process too." if program == "rke2" else ""
     return Problem(
         "etcd-managed-elsewhere",
         host,
         f"This is a server of {name}, which manages its own etcd. It has {' and '.join(paths)}.",
-        f"If quorum is lost, stop {unit} on every server, and run this on the one with the newest data:\n"
-        f"  {program} server --cluster-reset\n"
-        "Add `--cluster-reset-restore-path=SNAPSHOT` to restore a snapshot. The command says how the other servers rejoin.\n"
-        f"{advise_salvage(data_dir)}\n"
+        f"To recover it, stop {unit} on every server.{leftover} Then copy each server's data:\n"
+        f'  tar -czf "etcd-$(hostname).tar.gz" -C {shlex.quote(server_dir)} db/etcd token\n'
+        f"Make a snapshot from all the copies:\n  {invocation.subcommand('salvage etcd-*.tar.gz -o snapshot.db')}\n"
+        f"Restore it with `{program} server --cluster-reset`, following every step in {GUIDE}. "
+        "A server that has neither data nor `server:` in its configuration bootstraps a second, empty cluster.\n"
         f"If {name} uses an external etcd, run Requorum on the hosts where that etcd is installed.",
     )
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import socket
+from pathlib import Path
 
 import pytest
 
 from requorum.etcd.config.compose.project import Created
 from requorum.facts.deployment.entry_script import check_command
-from requorum.facts.deployment.offline import find_data_dir
+from requorum.facts.deployment.offline import GUIDE, find_data_dir
 from requorum.init.draft import DraftHost
 from requorum.init.errors import MemberListError
 from requorum.init.from_host import draft_from_host
@@ -19,6 +20,7 @@ from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on,
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.local_shell import stand_in
 
+ROOT = Path(__file__).parents[4]
 BITNAMI = ["/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh"]
 
 
@@ -63,8 +65,16 @@ def assert_named(host: FakeSystemdHost, code: str, found: str, tool: str) -> Non
 )
 def test_distribution_is_named(host: FakeSystemdHost, program: str, path: str, has_package: bool) -> None:
     host.write({path: "", **({VENDOR: DEBIAN, DEFAULT: ""} if has_package else {})})
-    assert_named(host, "etcd-managed-elsewhere", path, f"  {program} server --cluster-reset\n")
-    assert salvage(f"/var/lib/rancher/{program}/server/db/etcd") in error_on(host).problem.remedy
+    assert_named(host, "etcd-managed-elsewhere", path, f"`{program} server --cluster-reset`")
+    remedy = error_on(host).problem.remedy
+    commands = [line.strip() for line in remedy.splitlines() if line.startswith("  ")]
+    assert commands == [
+        f'tar -czf "etcd-$(hostname).tar.gz" -C /var/lib/rancher/{program}/server db/etcd token',
+        "requorum salvage etcd-*.tar.gz -o snapshot.db",
+    ], "a reset must not be offered for pasting before the data is copied and `server:` is checked"
+    assert all(command.replace(program, "k3s") in (ROOT / GUIDE).read_text() for command in commands)
+    assert "second, empty cluster" in remedy
+    assert ("etcd keeps running" in remedy) == (program == "rke2")
 
 
 @pytest.mark.parametrize(
@@ -74,9 +84,9 @@ def test_distribution_is_named(host: FakeSystemdHost, program: str, path: str, h
         {f"{SYSTEM}/k3s.service": unit("ExecStart=/bin/k3s \\\n  server \\\n\t'--data-dir' \\\n\t'/big/k3s'")},
     ],
 )
-def test_salvage_follows_a_distributions_data_directory(host: FakeSystemdHost, files: dict[str, str]) -> None:
+def test_copy_follows_a_distributions_data_directory(host: FakeSystemdHost, files: dict[str, str]) -> None:
     host.write({f"{SYSTEM}/k3s.service": "", **files})
-    assert_named(host, "etcd-managed-elsewhere", "k3s", salvage("/big/k3s/server/db/etcd"))
+    assert_named(host, "etcd-managed-elsewhere", "k3s", " -C /big/k3s/server db/etcd token\n")
 
 
 def test_stateful_set_is_named_except_on_a_control_plane(host: FakeSystemdHost) -> None:
