@@ -1,4 +1,4 @@
-"""Bring deleted keys back into the running cluster (--undelete). Nothing restarts, and no key is overwritten."""
+"""Bring deleted keys back into the running cluster (--undelete). etcd keeps serving, and no key is overwritten."""
 
 from __future__ import annotations
 
@@ -37,16 +37,23 @@ def test_back_up_before_undelete(host: Host, cluster: Cluster) -> None:
 
 @step(77, "Write the missing keys", on=Role.SURVIVOR, when=UNDELETE, stage="6 finish")
 def test_undelete_keys(host: Host, cluster: Cluster) -> None:
-    """Each transaction requires that its keys do not exist, so a key that a client has just created is left alone."""
+    """Each transaction requires that its keys do not exist, so a key that a client has just created is left alone.
+
+    Kubernetes' controller manager is stopped meanwhile, if its garbage collector could delete the keys again.
+    """
     undelete = Undelete(cluster.run)
     with action("create the keys that are still missing") as executor:
         try:
             executor.apply(undelete.create_keys(host.name))
+        except BaseException:
+            note_each(undelete.end_pause(executor), "manual-task")
+            raise
         finally:
-            summary = undelete.record_outcomes()
-    with postcondition("etcd has accepted every key that was still missing"):
-        note_each(summary)
-        require(undelete.check_written())
+            undelete.record_outcomes()
+    with postcondition("etcd has accepted every key that was still missing, and no client has deleted one again"):
+        problems = undelete.check_written()
+        note_each(undelete.record_outcomes())
+        require(problems)
 
 
 @step(77.5, "Finish the undelete", on=Role.SURVIVOR, when=UNDELETE, stage="6 finish")

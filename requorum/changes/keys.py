@@ -17,6 +17,10 @@ from requorum.remote import Remote
 
 WRITTEN, EXISTS, LEASE_ENDED = "written", "keys that exist now", "keys whose lease has ended"
 TOO_LARGE = "keys that exceed the request limit"
+ENDING = "objects that Kubernetes is deleting now"
+OTHER_SECRET = "Secrets that exist with another UID or, if encrypted, another content"
+DELETED = "keys that a client deleted again"
+RETIRED = "keys that were written, and then expired or were removed by their controller"
 _OPERATIONS, _REQUEST_BYTES = 128, 1 << 20
 """These fit etcd's default limits. A cluster with lower ones rejects the request, which is then halved."""
 _TRIP_BATCHES, _TRIP_BYTES = 128, 8 << 20

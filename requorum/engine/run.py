@@ -114,6 +114,8 @@ class Run:
     """That plan's survivor."""
     approved_steps: frozenset[str] = frozenset()
     """The IDs of the steps that make a change in that plan."""
+    approved_changes: frozenset[str] = frozenset()
+    """The lines that describe those changes."""
     auth_enabled: bool = False
     """The survivor was found to have v3 authentication enabled."""
     options: Mapping[str, str] = field(default_factory=dict)

@@ -11,7 +11,9 @@ from requorum.platforms.kubernetes.platform import KubernetesPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 
 
-def platforms_for(inventory: Inventory) -> tuple[Platform[Run], ...]:
+def platforms_for(inventory: Inventory, *, is_undelete: bool = False) -> tuple[Platform[Run], ...]:
     """Return the platforms for a run, in the order in which they are reported and rolled back."""
     masters = frozenset(inventory.master_names)
+    if is_undelete:
+        return (KubernetesPlatform(masters),)
     return OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform(), AnsiblePlatform()

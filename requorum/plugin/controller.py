@@ -72,8 +72,9 @@ class Controller(StepRunner):
         # `--collect-only` is not a run, so it leaves no directory.
         reports = options.private_directory(config) if config.option.collectonly else options.reports_of(config)
         undelete = options.undelete_of(config)
+        platforms = platforms_for(inventory, is_undelete=bool(undelete))
         try:
-            run = new_run(mode, inventory, reports, invocation.typed(), () if undelete else platforms_for(inventory))
+            run = new_run(mode, inventory, reports, invocation.typed(), platforms)
         except OSError as error:
             raise options.usage_error(
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",

@@ -6,20 +6,22 @@ It leaves no marker. What remains to be done follows from the keys, so an unfini
 from __future__ import annotations
 
 import os
+import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, cast
 
-from requorum import invocation
+from requorum import invocation, progress
 from requorum.audit.journal.records import Noted, RepairFound
 from requorum.audit.report.terms import REPAIR
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.changes.base import Change
+from requorum.changes.executor import Executor
 from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.keys import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
+from requorum.changes.keys import DELETED, ENDING, LEASE_ENDED, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.decisions import Decisions
 from requorum.diagnosis import space
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
@@ -31,6 +33,7 @@ from requorum.etcd.undelete import UNDELETE_OPTION, UndeleteRequest, quote_key
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.facts.state.transactions import Pair, find_ended_leases
+from requorum.platforms.kubernetes.pause import Pause, plan_pause
 from requorum.problems import Problem
 from requorum.procedures.base import Item, Procedure
 
@@ -40,6 +43,21 @@ if TYPE_CHECKING:
 KEY_LIST = "undelete-keys.txt"
 _WORK, _WRITE_STEP, _MISSING = "undelete work", "test_undelete_keys", "missing"
 _SHOWN = 3
+_WATCH_SECONDS, _COLLECTOR_SECONDS, _ELECTION_SECONDS = 2, 10, 20
+"""How long clients get to delete a key again: any client, a garbage collector, and further for one that has to be elected."""
+_LABELS = {
+    WRITTEN: "Keys brought back",
+    _MISSING: "Missing keys",
+    **{why: why[0].upper() + why[1:] for why in (DELETED, RETIRED, OTHER_SECRET)},
+}
+_WARNINGS = {
+    OTHER_SECRET: (
+        "THESE SECRETS MAY NOT HAVE THEIR OLD VALUES: {keys}. They exist with another UID or, if encrypted, another "
+        "content, and were left alone. A new password may not open the old data. To get an old Secret back, stop "
+        "whatever creates it, save and delete the present one, and repeat the command."
+    ),
+    ENDING: "Kubernetes is still deleting these objects: {keys}. Repeat the command once they are gone.",
+}
 
 
 @dataclass
@@ -53,6 +71,7 @@ class _Work:
     missing: list[Pair] = field(default_factory=list, repr=False)
     outcomes: dict[bytes, str] = field(default_factory=dict, repr=False)
     warnings: list[str] = field(default_factory=list)
+    pause: Pause = field(default_factory=Pause)
 
 
 class Undelete(Procedure):
@@ -111,7 +130,8 @@ class Undelete(Procedure):
         if old is not None:
             found = found.refused(self._select(facts, old) or self._check_quota(members))
             self._save_list()
-        has_work = work.awaits_replay or work.missing
+        self._order_writes(facts)
+        has_work = work.awaits_replay or work.missing or work.pause.is_pending
         return replace(found, repairs=(RepairWork(UNDELETE_OPTION, (facts.name,)),)) if has_work else found
 
     def _why_not_writable(self, found: Diagnosis) -> str:
@@ -129,10 +149,11 @@ class Undelete(Procedure):
 
     def _select(self, facts: HostFacts, old: Keys) -> list[Problem]:
         """Decide on each old key, and return the reasons to refuse."""
-        from requorum.etcd.storage.kubernetes_namespaces import VOLUMES, select_namespace
+        from requorum.engine.replay.written_keys import judge_existing
+        from requorum.etcd.storage.kubernetes_namespaces import select_namespace
 
         request, work = self._request, self._work
-        now = self._old_keys.read_live(facts, values=bool(request.namespaces))
+        now = self._old_keys.read_live(facts, values=self._old_keys.may_have_objects)
         prefixes = tuple(map(os.fsencode, request.prefixes))
         keys: list[bytes] = []
         problems: list[Problem] = []
@@ -148,16 +169,26 @@ class Undelete(Procedure):
         for prefix in prefixes:
             prefixed.update(matches := [key for key in old if key.startswith(prefix)])
             problems += [] if matches else [self._no_match(f"no key with the prefix {quote_key(prefix)}")]
-        keys = [*sorted(prefixed - in_namespaces), *keys]  # A prefix may name a definition that a namespace needs.
-        if request.namespaces:  # Otherwise, the order of the names already puts claims first.
-            keys.sort(key=lambda key: key.startswith(VOLUMES))
+        keys = list(dict.fromkeys((*sorted(prefixed - in_namespaces), *keys)))
         ended = find_ended_leases(self.run.remotes[facts.name], {old[key].lease for key in keys if key not in now})
         for key in keys:
             if key in now or old[key].lease in ended:
-                work.outcomes[key] = EXISTS if key in now else LEASE_ENDED
+                work.outcomes[key] = judge_existing(old[key], now[key]) if key in now else LEASE_ENDED
             else:
                 work.missing.append(old[key])
         return problems
+
+    def _order_writes(self, facts: HostFacts) -> None:
+        """Decide whether to stop Kubernetes' controller manager, on which the order of the keys depends."""
+        from requorum.etcd.storage.kubernetes_order import ROOTS, is_plain_data, order_keys
+
+        work = self._work
+        values = {one.key: one.value for one in work.missing}
+        is_needed = any(key.startswith(ROOTS) and not is_plain_data(key, value) for key, value in values.items())
+        is_needed |= work.awaits_replay and self._old_keys.may_have_objects
+        work.pause = plan_pause(self.run, facts.name, is_needed=is_needed)
+        places = {key: n for n, key in enumerate(order_keys(values, is_collector_stopped=work.pause.is_complete))}
+        work.missing.sort(key=lambda one: places[one.key])
 
     def _no_match(self, what: str) -> Problem:
         remedy = "Check the name, and choose a revision or a backup from before the deletion. `requorum history` lists deletions."
@@ -198,9 +229,19 @@ class Undelete(Procedure):
         return [] if work.source else [WriteFile(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
 
     def create_keys(self, host: str) -> list[Change]:
-        """Write the missing keys."""
+        """Write the missing keys, while the controller manager is stopped if it could delete them again."""
         request, work = self._request, self._work
-        return [CreateKeys(host, f"{request.subject} from {request.origin}", work.missing, work.outcomes)]
+        write = CreateKeys(host, f"{request.subject} from {request.origin}", work.missing, work.outcomes)
+        return [*work.pause.stop(), write, *work.pause.start(self.run)]
+
+    def end_pause(self, executor: Executor) -> list[str]:
+        """Let the controller manager start again after `create_keys` has failed. Return where it may still be stopped."""
+        return [
+            f"The controller manager may still be stopped on {change.host}. Repeat the command to start it, or run there:\n"
+            f"  {change.describe()}"
+            for change in self._work.pause.restore_manifests()
+            if executor.attempt([change])
+        ]
 
     def forget_backup(self, host: str) -> list[Change]:
         """Undo `remember_backup`. The backup stays."""
@@ -212,13 +253,45 @@ class Undelete(Procedure):
         return list(_summarize(self._outcomes))
 
     def check_written(self) -> list[Problem]:
-        """Return the keys that were rejected for their size."""
+        """Give clients time to react, and return the keys that they have deleted again or that etcd has rejected."""
+        problems = self._watch() if self.run.changes else []
+        if deleted := [key for key, why in self._outcomes.items() if why == DELETED]:
+            summary = (
+                f"A client deleted {len(deleted):,} of the keys again after they were written: {_names(deleted, 20)}."
+            )
+            remedy = (
+                "Stop the client that deletes them, and repeat the command. Kubernetes deletes an object whose owner is "
+                "missing, or whose deletion had begun in the old data. Then add the owner's key with `--undelete`, or "
+                "choose an earlier revision."
+            )
+            remedy = "\n".join(filter(None, (remedy, self._work.pause.risk, *self._describe_list())))
+            problems.append(Problem("undelete-deleted-again", "", summary, remedy))
         rejected = {key: why for key, why in self._outcomes.items() if why == TOO_LARGE}
         remedy = (
             "The other keys are back. Raise etcd's max-request-bytes, and repeat the command. "
             "etcdctl sends at most 2 MiB, so a larger value must be written by its application."
         )
-        return [Problem("undelete-too-large", "", summary, remedy) for summary in _summarize(rejected)]
+        return problems + [Problem("undelete-too-large", "", summary, remedy) for summary in _summarize(rejected)]
+
+    def _watch(self) -> list[Problem]:
+        """Update the outcomes once the clients have had their time. Return a problem if no controller manager leads."""
+        from requorum.engine.replay.written_keys import review_keys
+
+        work, host = self._work, self.run.current_diagnosis.survivor
+        with progress.task("Watch the keys", host):
+            problems = work.pause.wait_for_leader(self.run) if work.pause.hosts else []
+            seconds = _COLLECTOR_SECONDS if work.pause.hosts or work.pause.risk else _WATCH_SECONDS
+            time.sleep(seconds + (_ELECTION_SECONDS if problems is None else 0))
+            prefixes = tuple(map(os.fsencode, self._request.prefixes))
+            review_keys(self.run.remotes[host], work.missing, work.outcomes, prefixes)
+        self._save_list()
+        return problems or []
+
+    @property
+    def _warnings(self) -> list[str]:
+        work = self._work
+        groups = {text: [key for key in work.outcomes if work.outcomes[key] == why] for why, text in _WARNINGS.items()}
+        return [*(text.format(keys=_names(keys, 20)) for text, keys in groups.items() if keys), *work.warnings]
 
     @property
     def _outcomes(self) -> dict[bytes, str]:
@@ -253,7 +326,7 @@ class Undelete(Procedure):
             found = ["A recovery replays the WAL and lists the keys before it asks for confirmation."]
         if found and self.run.current_diagnosis.may_continue:
             yield "keys", "\n".join((f"Source: {work.source or 'the history in etcd'}", *found))
-            yield from (("warning", text) for text in work.warnings)
+            yield from (("warning", text) for text in self._warnings)
 
     def _describe_list(self) -> list[str]:
         path = self.run.folder / KEY_LIST
@@ -266,7 +339,11 @@ class Undelete(Procedure):
     def consequences(self) -> Iterator[Item]:
         """Yield the request."""
         yield "Undelete", f"The missing keys of {self._request.subject}, from {self._request.origin}."
-        yield "Unchanged", "No key will be overwritten, and nothing will restart."
+        if (pause := self._work.pause).hosts:
+            yield "Pause", pause.consequence
+        if pause.risk:
+            yield "Risk", pause.risk
+        yield "Unchanged", f"No key will be overwritten{'' if pause.hosts else ', and nothing will restart'}."
         yield "Backup", f"A snapshot will first be saved in {self.run.inventory.backup.directory}."
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
@@ -294,7 +371,7 @@ class Undelete(Procedure):
     def results(self) -> Iterator[Item]:
         """Yield where the list is, and repeat the warnings."""
         yield from (("keys", text) for text in self._describe_list())
-        yield from (("warning", text) for text in self._work.warnings)
+        yield from (("warning", text) for text in self._warnings)
 
 
 def _summarize(outcomes: Mapping[bytes, str]) -> Iterator[str]:
@@ -302,6 +379,9 @@ def _summarize(outcomes: Mapping[bytes, str]) -> Iterator[str]:
     for key, why in outcomes.items():
         groups[why].append(key)
     for why, keys in groups.items():
-        label = {WRITTEN: "Keys brought back", _MISSING: "Missing keys"}.get(why, f"Skipped {why}")
-        names = ", ".join([*map(quote_key, keys[:_SHOWN]), *["..."] * (len(keys) > _SHOWN)])
-        yield f"{label}: {len(keys):,}." if why == WRITTEN else f"{label}: {len(keys):,} ({names})."
+        label = _LABELS.get(why, f"Skipped {why}")
+        yield f"{label}: {len(keys):,}." if why == WRITTEN else f"{label}: {len(keys):,} ({_names(keys, _SHOWN)})."
+
+
+def _names(keys: list[bytes], shown: int) -> str:
+    return ", ".join([*map(quote_key, keys[:shown]), *["..."] * (len(keys) > shown)])

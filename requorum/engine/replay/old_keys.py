@@ -15,7 +15,8 @@ from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.run import Run
 from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Replayed, Snapshot
-from requorum.etcd.storage.kubernetes_namespaces import ROOTS, is_needed
+from requorum.etcd.storage.kubernetes_namespaces import is_needed
+from requorum.etcd.storage.kubernetes_order import ROOTS
 from requorum.etcd.undelete import UndeleteRequest
 from requorum.facts.host import HostFacts
 from requorum.facts.state.key_pages import page_bytes
@@ -42,6 +43,8 @@ class OldKeys:
         self._bounds: list[bytes] | None = None
         self._replayer: Replayer | None = None
         self._keys: Keys | None = None
+        self.may_have_objects = any(a.startswith(b) or b.startswith(a) for a in self._ranges for b in ROOTS)
+        """The request covers keys of Kubernetes, if there are any."""
         self.given: Snapshot | None = None
         """What `--from-backup` names."""
         self.source = ""

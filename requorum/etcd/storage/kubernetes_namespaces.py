@@ -1,22 +1,14 @@
-"""Choose the keys that bring a deleted Kubernetes namespace back, and the order in which to write them.
-
-Invariant: an object comes after its owners. The garbage collector deletes an object as soon as it finds none of them.
-"""
+"""Choose the keys that bring a deleted Kubernetes namespace back."""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from requorum import invocation
 from requorum.etcd.storage.kubernetes_objects import Owner, is_terminating, possible_containers, read_object
+from requorum.etcd.storage.kubernetes_order import CLAIMS, ROOTS, SERVICES, OwnerGraph, split_key
 from requorum.problems import Problem
-
-ROOTS = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/")
-VOLUMES = tuple(root + b"persistentvolumes/" for root in ROOTS)
-"""These must be written after their claims. Kubernetes may delete the data of a volume whose claim it cannot find."""
 
 EVENT = "events"
 CONTROLLED = "pods that their controller re-creates if it needs them"
@@ -24,43 +16,23 @@ TERMINATING = "objects that were already being deleted"
 ORPHAN = "objects whose owner is gone or has a new UID, which the garbage collector would delete"
 TAKEN = "Services whose address another Service has now"
 
-_SERVICES, _CLAIMS = b"services/specs", b"persistentvolumeclaims"
-_FIRST = (b"namespaces", b"serviceaccounts", b"limitranges", b"resourcequotas", b"networkpolicies", _CLAIMS)
-"""What must exist before a controller creates pods. A StatefulSet would otherwise create new, empty claims."""
-_DATA = (b"secrets", b"configmaps", b"roles", b"rolebindings")
-_LAST = (_SERVICES, b"deployments", b"statefulsets", b"daemonsets", b"cronjobs", b"replicasets", b"jobs", b"pods")
-"""Owners come before their usual dependents, for values whose own references cannot be read."""
-
 
 @dataclass(frozen=True, slots=True)
 class Selection:
     """What to write for a namespace. Nothing may be written if there are refusals."""
 
     keys: tuple[bytes, ...] = ()
-    """In the order of writing. This includes the keys that exist now, which must be left alone."""
+    """Owners come before their dependents. This includes the keys that exist now, which must be left alone."""
     left_out: Mapping[bytes, str] = field(default_factory=dict)
     """The reason for each missing key that is not written."""
     warnings: tuple[Problem, ...] = ()
     refusals: tuple[Problem, ...] = ()
 
 
-class _Path(NamedTuple):
-    resource: bytes
-    namespace: bytes
-    name: bytes
-
-
-def _path(key: bytes) -> _Path:
-    """Split /ROOT/RESOURCE/[NAMESPACE/]NAME. The resource has two parts if it begins with a group or `services`."""
-    parts = key.split(b"/")[2:] or [b""]
-    size = 2 if b"." in parts[0] or parts[0] == b"services" else 1
-    return _Path(b"/".join(parts[:size]), parts[size] if len(parts) > size + 1 else b"", parts[-1])
-
-
 def is_needed(key: bytes, namespaces: Collection[str]) -> bool:
     """Return whether `select_namespace` looks at a key. Of other namespaces, it needs only the Services."""
-    resource, namespace, _ = _path(key)
-    return key.startswith(ROOTS) and (not namespace or resource == _SERVICES or _text(namespace) in namespaces)
+    resource, namespace, _ = split_key(key)
+    return key.startswith(ROOTS) and (not namespace or resource == SERVICES or _text(namespace) in namespaces)
 
 
 def select_namespace(
@@ -84,33 +56,34 @@ def select_namespace(
         command = invocation.history_command(_text(own))
         remedy = f"Use a revision or a backup from before its deletion began. This prints that revision:\n  {command}"
         return Selection(refusals=(Problem("namespace-was-terminating", "", summary, remedy),))
-    returning = {key: old[key] for key in old if key.startswith(prefixes) and key != own and not _path(key).namespace}
+    returning = {
+        key: old[key] for key in old if key.startswith(prefixes) and key != own and not split_key(key).namespace
+    }
     return _Namespace(own, old, {**returning, **now}).select()
 
 
 class _Namespace:
     def __init__(self, own: bytes, old: Mapping[bytes, bytes], now: Mapping[bytes, bytes]) -> None:
         self._own, self._old, self._now = own, old, now
-        name = _path(own).name
-        self._objects = {
-            key: read_object(old[key]) for key in old if key.startswith(ROOTS) and _path(key).namespace in (name, b"")
-        }
-        self._by_name: dict[str, list[bytes]] = defaultdict(list)
-        for key in self._objects:
-            self._by_name[_text(_path(key).name)].append(key)
+        name = split_key(own).name
+        self._graph = OwnerGraph(
+            {key: old[key] for key in old if key.startswith(ROOTS) and split_key(key).namespace in (name, b"")}
+        )
+        self._objects = self._graph.objects
         # OpenShift has cluster-scoped keys such as oauth/clients/NAME, which only their value gives away.
         self._owners = {
-            key: [self._find(owner) for owner in one.owners] if one else []
+            key: self._graph.owners[key]
             for key, one in self._objects.items()
-            if key == own or (_path(key).namespace and (one is None or one.namespace or not key.startswith(ROOTS[2])))
+            if key == own
+            or (split_key(key).namespace and (one is None or one.namespace or not key.startswith(ROOTS[2])))
         }
         """Every key of the namespace, with the keys of its owners; None for an owner that was not found."""
-        services = ((key, read_object(now[key])) for key in now if _path(key).resource == _SERVICES)
+        services = ((key, read_object(now[key])) for key in now if split_key(key).resource == SERVICES)
         self._holders = {address: key for key, one in services if one for address in one.addresses}
         self._left_out: dict[bytes, str] = {}
 
     def select(self) -> Selection:
-        order = self._order()
+        order = self._graph.owners_first(self._owners)
         for key in order:
             if key not in self._now and (reason := self._reason_to_leave_out(key)):
                 self._left_out[key] = reason
@@ -124,46 +97,8 @@ class _Namespace:
         keys = tuple(key for key in order if key not in self._left_out)
         return Selection(keys, self._left_out, tuple(self._warnings([key for key in keys if key not in self._now])))
 
-    def _find(self, owner: Owner) -> bytes | None:
-        """Return an owner's key. An encrypted one is recognized by its name and the stem of its kind."""
-        stem = owner.kind.lower()[:-1]
-        for key in self._by_name.get(owner.name, ()):
-            one, plural = self._objects[key], _text(_path(key).resource.removesuffix(b"/specs").rpartition(b"/")[2])
-            if one.uid == owner.uid if one else plural.startswith(stem) and len(plural) <= len(stem) + 3:
-                return key
-        return None
-
-    def _rank(self, key: bytes) -> tuple[int, int, bytes]:
-        resource, _, name = _path(key)
-        if (resource, name) == (b"serviceaccounts", b"default"):
-            return 0, 0, key  # A controller creates an empty one as soon as the namespace exists.
-        if resource in _FIRST:
-            return 1, _FIRST.index(resource), key
-        if resource in _LAST:
-            return 4, _LAST.index(resource), key
-        if self._objects[key] is None and b"." not in resource:
-            return 5, 0, key  # Any other object may be its owner.
-        return 2 if resource in _DATA else 3, 0, key
-
-    def _order(self) -> list[bytes]:
-        """Put each object right after its last owner, which leaves that owner's controller little time to replace it."""
-        ranked = sorted(self._owners, key=self._rank)
-        awaited = {key: {one for one in self._owners[key] if one and one in self._owners} for key in ranked}
-        dependents = defaultdict(list)
-        for key in reversed(ranked):
-            for owner in awaited[key]:
-                dependents[owner].append(key)
-        order, ready = [], [key for key in reversed(ranked) if not awaited[key]]
-        while ready:
-            order.append(owner := ready.pop())
-            for key in dependents[owner]:
-                awaited[key].remove(owner)
-                if not awaited[key]:
-                    ready.append(key)
-        return order + [key for key in ranked if awaited[key]]  # These own each other.
-
     def _reason_to_leave_out(self, key: bytes) -> str:
-        resource, one = _path(key).resource, self._objects[key]
+        resource, one = split_key(key).resource, self._objects[key]
         if resource == b"events":
             return EVENT
         if one is None:
@@ -191,18 +126,20 @@ class _Namespace:
                 summary = f"{_text(key)} is left out, because {_text(self._holders[address])} has its {address} now."
                 remedy = "Create the Service again, or free the address and repeat the command."
                 yield Problem("namespace-service-address", "", summary, remedy)
-        services = [key for key in written if _path(key).resource == _SERVICES]
+        services = [key for key in written if split_key(key).resource == SERVICES]
         if services := [key for key in services if (one := self._objects[key]) is None or one.addresses]:
             summary = (
                 "Services get their old cluster IPs and node ports back. A new Service may take the same ones until "
                 f"the API server notices that, and a load balancer may get a new address: {_listed(services)}."
             )
             yield Problem("namespace-service-address", "", summary, "Create no Service for the next three minutes.")
-        if claims := [key for key in written if _path(key).resource == _CLAIMS]:
+        if claims := [key for key in written if split_key(key).resource == CLAIMS]:
             summary = (
                 f"A volume's data is not in etcd, and stays lost if it was deleted with its claim: {_listed(claims)}."
             )
-            volumes = {_text(_path(key).name) for key in self._now if _path(key).resource == b"persistentvolumes"}
+            volumes = {
+                _text(split_key(key).name) for key in self._now if split_key(key).resource == b"persistentvolumes"
+            }
             if lost := [
                 key for key in claims if (one := self._objects[key]) and one.volume and one.volume not in volumes
             ]:

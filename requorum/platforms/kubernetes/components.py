@@ -5,7 +5,8 @@ from __future__ import annotations
 from requorum.facts.containers.pod_profile import KUBEADM
 
 API = "kube-apiserver"
-CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
+MANAGER = "kube-controller-manager"
+CONTROLLERS = (MANAGER, "kube-scheduler")
 """The components that elect a leader. Each has a lease of the same name."""
 COMPONENTS = (API, *CONTROLLERS)
 

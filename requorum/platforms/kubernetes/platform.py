@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from requorum.changes import Change
+from requorum.diagnosis.verdict.names import Verdict
 from requorum.engine.platform import Platform
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -61,10 +62,12 @@ class KubernetesPlatform(Platform[Run]):
             f"{', '.join(names)}: There is no {manifest_path(API)} with --etcd-servers, so no API server is started or "
             "verified there. If the manifests were moved away, move them back once etcd is recovered."
         )
-        return [text] if names else []
+        return [text] if names and run.current_diagnosis.verdict is not Verdict.UNDELETE else []
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
         """Return the hosts on which the control plane is stopped, started or edited."""
+        if run.current_diagnosis.verdict is Verdict.UNDELETE:  # That procedure describes its own changes.
+            return []
         plane = ControlPlane(run)
         stopped = [name for name in plane.hosts if plane.surveyed(name).pending_restarts]
         if run.mode == "abort":

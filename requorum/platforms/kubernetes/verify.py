@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import cache, partial
@@ -79,13 +79,13 @@ class Verifier:
             return [Problem("kubernetes-cache-differs", self._member, summary, "Check etcd's health, then rerun.")]
         return self._check_each("objects", lambda name: self._compare(name, stored[self._hosts[name].config.prefix]))
 
-    def check_leaders(self) -> list[Problem]:
+    def check_leaders(self, wanted: Sequence[str] = CONTROLLERS) -> list[Problem]:
         """Return a problem for each component whose lease has not been renewed since the first call.
 
         Only a running leader renews a lease, which it does every two seconds. No clocks are compared.
         """
         problems = []
-        for name, components in self._electing().items():
+        for name, components in self._electing(wanted).items():
             try:
                 leases = self._ask(name, api.leases_command(components), api.parse_leases)
             except _QueryError as error:
@@ -103,10 +103,10 @@ class Verifier:
             time.sleep(0.5)
         return problems
 
-    def _electing(self) -> dict[str, list[str]]:
+    def _electing(self, wanted: Sequence[str]) -> dict[str, list[str]]:
         """Return, by host, the components whose lease is read there: on the first host that has the component."""
         found: dict[str, list[str]] = {}
-        for component in CONTROLLERS:
+        for component in wanted:
             if name := next((name for name, state in self._hosts.items() if component in state.components), ""):
                 found.setdefault(name, []).append(component)
         return found

@@ -8,6 +8,7 @@ import pytest
 
 from requorum.etcd.storage import kubernetes_namespaces as namespaces
 from requorum.etcd.storage.kubernetes_objects import Owner, read_object
+from requorum.etcd.storage.kubernetes_order import order_keys
 from requorum.etcd.storage.protobuf import encode, encode_field
 
 ENCRYPTED = b"k8s:enc:aescbc:v1:key:\xff\x00"
@@ -47,7 +48,6 @@ def test_only_the_keys_of_the_namespace_are_selected(root: str, value: bytes) ->
 def test_owners_come_first_and_controllers_find_what_they_would_create() -> None:
     old = {
         "serviceaccounts/shop/default": stored(),
-        "namespaces/shop": stored(),
         "persistentvolumeclaims/shop/data": stored(),
         "z.io/policies/shop/p": ENCRYPTED,
         "configmaps/shop/c": stored("", "Policy/p"),
@@ -56,6 +56,7 @@ def test_owners_come_first_and_controllers_find_what_they_would_create() -> None
         "deployments/shop/b": stored("Deployment/b"),
         "configmaps/shop/both": stored("", "Deployment/a", "Deployment/b"),
         "secrets/shop/unknown-owner": ENCRYPTED,
+        "namespaces/shop": stored(),
         "configmaps/shop/cycle": stored("ConfigMap/cycle", "ConfigMap/cycle"),
     }
     selection = select(dict(sorted(old.items())) | {"pods/shop/a": stored("", "ReplicaSet/a")})
@@ -129,3 +130,32 @@ def test_protobuf_is_decoded() -> None:
 def test_an_owner_that_the_same_run_brings_back_counts_as_present() -> None:
     old = {b"/registry/namespaces/shop": stored("", "T/t"), b"/registry/a.io/ts/t": stored("T/t")}
     assert namespaces.select_namespace("shop", old, {}, (b"/registry/a.io/",)).keys == (b"/registry/namespaces/shop",)
+
+
+def ordered(values: Values, *, is_collector_stopped: bool) -> list[str]:
+    keyed = {f"/registry/{key}".encode(): value for key, value in sorted(values.items())}
+    return written(namespaces.Selection(tuple(order_keys(keyed, is_collector_stopped=is_collector_stopped))))
+
+
+@pytest.mark.parametrize("secret", [ENCRYPTED, stored("", "Database/db")], ids=["encrypted", "owned"])
+def test_without_a_collector_data_and_dependents_come_first(secret: bytes) -> None:
+    old = {
+        "secrets/shop/password": secret,
+        "persistentvolumeclaims/shop/data": stored("", "StatefulSet/db"),
+        "statefulsets/shop/db": stored("StatefulSet/db", "Database/db"),
+        "z.io/databases/shop/db": stored("Database/db", "Tenant/t"),
+        "a.io/tenants/t": stored("Tenant/t"),
+        "namespaces/shop": stored(),
+        "persistentvolumes/disk": stored(),
+    }
+    found = ordered(old, is_collector_stopped=True)
+    assert (set(found[:2]), found[2:]) == (set(list(old)[:2]), list(old)[2:])
+
+
+def test_with_a_collector_owners_come_first_in_every_namespace() -> None:
+    old = {"apiextensions.k8s.io/customresourcedefinitions/databases.z.io": stored()}
+    for name in "ab":
+        old[f"z.io/databases/{name}/db"] = stored(f"Database/db/{name}")
+        old[f"secrets/{name}/password"] = stored("", f"Database/db/{name}")
+    old["namespaces/a"] = stored()
+    assert ordered(old, is_collector_stopped=False) == list(old)

@@ -1,0 +1,118 @@
+"""Stop the controller manager while deleted objects are written back.
+
+Its garbage collector remembers the UIDs of deleted owners until its process ends, and deletes their dependents without
+asking the API again. It also deletes an object that is written before its owner. No order of writing avoids both.
+
+The parked manifest is the only record of a pause. An undelete or an ordinary recovery that finds it starts the pod again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+from requorum.changes import Change
+from requorum.engine.run import Run
+from requorum.facts.state.transactions import prefix_end, read_range
+from requorum.platforms.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
+from requorum.platforms.kubernetes.components import API, MANAGER, manifest_path, restart_command
+from requorum.platforms.kubernetes.facts import ControlPlaneHost, control_plane_of
+from requorum.platforms.kubernetes.fixture import ControlPlane
+from requorum.platforms.kubernetes.operations import GRACE_SECONDS
+from requorum.problems import Problem
+
+_LEADER_SECONDS = 90
+_RISK = (
+    "Kubernetes' garbage collector may delete the objects again, and an operator may replace a Secret before it is back. "
+    "{reason}\nTo avoid that, {remedy}. Or else stop your operators, and first restart the controller manager on every "
+    f"control plane host:\n  {restart_command(MANAGER)}"
+)
+_LIST_HOSTS = "list every kubeadm control plane host under `masters` in the inventory"
+
+
+@dataclass(frozen=True)
+class Pause:
+    """Where the controller manager is stopped for an undelete. Its changes are the same for a resumed run."""
+
+    hosts: tuple[str, ...] = ()
+    is_pending: bool = False
+    """An earlier run has left a controller manager stopped."""
+    risk: str = ""
+    """Why a garbage collector may be running all the same, and what to do about it."""
+
+    @property
+    def is_complete(self) -> bool:
+        """No controller manager is known to run during the writes."""
+        return bool(self.hosts) and not self.risk
+
+    @property
+    def consequence(self) -> str:
+        """What the operator confirms."""
+        return (
+            f"{', '.join(self.hosts)}: The controller manager will be stopped during the writes, so that its garbage "
+            "collector forgets the deletion. That restarts the kubelet. etcd, the API and all other pods keep running. "
+            "If this run is interrupted, repeat the command to start the controller manager again."
+        )
+
+    def stop(self) -> list[Change]:
+        """Return the changes that stop every controller manager. One that is left would become the leader."""
+        return [StopComponents(host, (MANAGER,), GRACE_SECONDS) for host in self.hosts]
+
+    def restore_manifests(self) -> list[Change]:
+        """Return the changes that let the kubelets start them again."""
+        return [RestoreManifests(host, (MANAGER,)) for host in self.hosts]
+
+    def start(self, run: Run) -> list[Change]:
+        """Return the changes that start them, and spare them the wait for the old leader's lease."""
+        changes = [*self.restore_manifests(), *(StartComponents(host, (MANAGER,)) for host in self.hosts)]
+        for host in self.hosts:
+            if not (state := control_plane_of(run.all_reached[host])).missing:
+                changes.append(ReleaseLeases(host, (MANAGER,), state.config.address, state.config.port))
+        return changes
+
+    def wait_for_leader(self, run: Run) -> list[Problem] | None:
+        """Return a problem unless a controller manager leads again in time; None if no API server can be asked."""
+        usable = [host for host in self.hosts if API in control_plane_of(run.all_reached[host]).running]
+        verifier = ControlPlane(run).verifier(usable)
+        return verifier.repeat(partial(verifier.check_leaders, (MANAGER,)), _LEADER_SECONDS) if verifier.hosts else None
+
+
+def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:
+    """Decide where to stop the controller manager. An approved plan decides whether to. Raises RemoteError."""
+    states = {
+        name: one for name, facts in run.all_reached.items() if (one := ControlPlaneHost.of(facts)) and one.in_use
+    }
+    # A host whose API server is parked too waits for its member to rejoin, and stays as it is.
+    states = {
+        name: one for name, one in states.items() if MANAGER in one.components and API not in one.pending_restarts
+    }
+    is_pending = any(MANAGER in one.pending_restarts for one in states.values())
+    is_approved = any(manifest_path(MANAGER) in line for line in run.approved_changes)
+    if states and (is_pending or (is_approved if run.approved_plan else is_needed)):
+        return Pause(tuple(states), is_pending, _describe_others(run, member, states) if is_needed else "")
+    if not is_needed:
+        return Pause()
+    if states:
+        reason = "The approved plan does not stop the controller manager."
+        return Pause(risk=_RISK.format(reason=reason, remedy="make a new plan"))
+    reason = "Requorum has found no controller manager that it can stop."
+    return Pause(risk=_RISK.format(reason=reason, remedy=_LIST_HOSTS))
+
+
+def _describe_others(run: Run, member: str, states: dict[str, ControlPlaneHost]) -> str:
+    """Return the risk if there may be a controller manager that is not stopped."""
+    candidates = [*run.inventory.master_names, *(run.survey if states.keys() & run.survey.keys() else ())]
+    if unreachable := [name for name in dict.fromkeys(candidates) if name not in run.all_reached]:
+        reason = f"The controller manager cannot be stopped on an unreachable host: {', '.join(unreachable)}."
+        return _RISK.format(reason=reason, remedy="make every control plane host reachable")
+    if copies := [f"{name}:{path}" for name, one in states.items() for path in one.copies]:
+        reason = f"The kubelet also runs the pod in {', '.join(copies)}."
+        return _RISK.format(reason=reason, remedy="move that file out of the kubelet's directory")
+    prefix = f"{next(iter(states.values())).config.prefix}/masterleases/".encode()
+    servers = len(read_range(run.remotes[member], prefix, prefix_end(prefix), values=False))
+    if servers > len(states):
+        reason = (
+            f"The cluster has {servers} API servers, but the controller manager was found beside only {len(states)}."
+        )
+        return _RISK.format(reason=reason, remedy=_LIST_HOSTS)
+    return ""
