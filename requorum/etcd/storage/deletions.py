@@ -6,18 +6,26 @@ Invariant: at a group's revision `before`, none of its keys had been deleted, an
 from __future__ import annotations
 
 import heapq
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
-from requorum.etcd.storage.kubernetes_objects import container_of, possible_containers
+from requorum.etcd.storage.kubernetes_objects import container_of, namespace_of, possible_containers
 from requorum.etcd.storage.timeline import Deletion, Termination, Timeline
 
 BURST_GAP = 20
 """The most revisions from one deletion of a burst to the next. Other clients keep writing during a burst."""
+CASCADE_GAP = 100
+"""The most revisions between two deletions that are taken to be of the same time."""
+
+Event = Termination | Deletion
 
 
 @dataclass(slots=True)
 class DeletionGroup:
-    """One request, one ended lease, a burst of single deletions in a directory, or a namespace with its contents."""
+    """One request, one ended lease, a burst of single deletions in a directory, or a namespace or definition.
+
+    It includes what Kubernetes deleted as a result: the contents of a container, and the dependents of an owner.
+    """
 
     first: int
     last: int
@@ -27,6 +35,12 @@ class DeletionGroup:
     count: int = 0
     """The number of deleted keys that have the prefix that was asked for."""
     common_prefix: bytes = b""
+    roots: list[Event] = field(default_factory=list, repr=False)
+    """What a client has deleted. Each key has the event with which its deletion began."""
+    dependents: list[Event] = field(default_factory=list, repr=False)
+    """What Kubernetes has deleted as a result. This leaves out `recreated`."""
+    recreated: list[Event] = field(default_factory=list, repr=False)
+    """The dependents that are pods with a controller, or belong to such pods."""
 
     @property
     def before(self) -> int:
@@ -37,19 +51,56 @@ class DeletionGroup:
 def group_deletions(timeline: Timeline, prefix: bytes = b"") -> list[DeletionGroup]:
     """Return the deletions that concern keys with a prefix. The prefix does not change where a group begins."""
     grouper = _Grouper()
-    events: tuple[tuple[Termination | Deletion, ...], ...] = (timeline.terminations, timeline.deletions)
+    events: tuple[tuple[Event, ...], ...] = (timeline.terminations, timeline.deletions)
     for event in heapq.merge(*events, key=lambda one: one.revision):
-        if isinstance(event, Termination):
-            grouper.begin(event)
-            continue
         group = grouper.place(event)
+        if isinstance(event, Termination):
+            continue
         if keys := [key for key in event.keys if key.startswith(prefix)]:
-            group.common_prefix = _common_prefix([*keys, group.common_prefix] if group.count else keys)
+            group.common_prefix = common_prefix([*keys, group.common_prefix] if group.count else keys)
             group.count += len(keys)
     return [one for one in grouper.groups if one.count or (one.container and one.container.startswith(prefix))]
 
 
-def _common_prefix(keys: list[bytes]) -> bytes:
+def find_suspects(group: DeletionGroup, groups: Sequence[DeletionGroup]) -> list[DeletionGroup]:
+    """Return the deletions of the same time that may belong to a group, where encryption hides who owns what."""
+    if group.by_lease:
+        return []
+    owners = [one for one in (*group.roots, *group.dependents) if one.links]
+    if group.container and not _is_encrypted(group.roots[0]):
+        owners = [one for one in owners if one.keys != (group.container,)]
+    namespaces = {namespace_of(key) for one in owners for key in one.keys}
+    has_hidden_owner = any(map(_is_encrypted, owners))
+    # In a foreground deletion, the dependents go first. An encrypted owner does not show when that began.
+    start = group.first - CASCADE_GAP * any(map(_is_encrypted, group.roots))
+    found, end = [], group.last
+    for other in groups:
+        if other.first > end + CASCADE_GAP:
+            break
+        if other.first < start or other.first == group.first or other.by_lease:
+            continue
+        if any(
+            (_is_encrypted(root) or (has_hidden_owner and root.links[0].owners and not is_controlled_pod(root)))
+            and namespaces & {b"", namespace_of(root.keys[0])}
+            for root in other.roots
+            if len(root.keys) == len(root.links) == 1 and root.created < group.first
+        ):
+            found.append(other)
+            end, has_hidden_owner = max(end, other.last), True
+    return found
+
+
+def _is_encrypted(event: Event) -> bool:
+    return any(not one.uid for one in event.links)
+
+
+def is_controlled_pod(event: Event) -> bool:
+    """Return whether an event is that of a pod which its controller replaces."""
+    return event.keys[0].split(b"/")[2:3] == [b"pods"] and any(one.has_controller for one in event.links)
+
+
+def common_prefix(keys: Sequence[bytes]) -> bytes:
+    """Return the longest prefix of one or more keys."""
     lowest, highest = min(keys), max(keys)
     return next((lowest[:at] for at, byte in enumerate(lowest) if byte != highest[at]), lowest)
 
@@ -59,37 +110,59 @@ class _Grouper:
 
     def __init__(self) -> None:
         self.groups: list[DeletionGroup] = []
-        self._terminating: dict[bytes, int] = {}
-        self._containers: dict[bytes, DeletionGroup] = {}
-        self._bursts: dict[bytes, DeletionGroup] = {}
+        self._terminating: dict[bytes, DeletionGroup] = {}
+        self._owners: dict[bytes, DeletionGroup] = {}
+        """The group of each UID."""
+        self._recreated: set[bytes] = set()
+        self._bursts: dict[bytes, tuple[DeletionGroup, int]] = {}
+        """The newest burst in each directory, and its last revision in that directory."""
 
-    def begin(self, termination: Termination) -> None:
-        self._terminating[termination.key] = termination.revision
-        if container_of(termination.key):
-            self._containers[termination.key] = self._new(termination.revision, container=termination.key)
-
-    def place(self, deletion: Deletion) -> DeletionGroup:
-        if deletion.by_lease or len(deletion.keys) > 1:
-            group = self._new(deletion.revision, by_lease=deletion.by_lease)
+    def place(self, event: Event) -> DeletionGroup:
+        key = event.keys[0]
+        by_lease = isinstance(event, Deletion) and event.by_lease
+        if by_lease or len(event.keys) > 1:
+            group = self._new(event.revision, by_lease=by_lease)
+            group.roots.append(event)
         else:
-            [key] = deletion.keys
-            owners = [self._containers[one] for one in (key, *possible_containers(key)) if one in self._containers]
-            group = min(owners, key=lambda one: one.first) if owners else self._burst(key, deletion)
-        group.last = deletion.revision
-        for key in deletion.keys:
-            self._terminating.pop(key, None)
-            self._containers.pop(key, None)
+            group = self._terminating.get(key) or self._begin(key, event)
+        group.last = event.revision
+        directory = key.rpartition(b"/")[0]
+        if directory in self._bursts and self._bursts[directory][0] is group:
+            self._bursts[directory] = group, event.revision
+        self._owners.update((one.uid, group) for one in event.links)
+        for one in event.keys:
+            self._terminating.pop(one, None)
+        if isinstance(event, Termination):
+            self._terminating[key] = group
         return group
 
-    def _burst(self, key: bytes, deletion: Deletion) -> DeletionGroup:
+    def _begin(self, key: bytes, event: Event) -> DeletionGroup:
+        """Add a key whose deletion begins to the group that has caused it, or else to a burst or a new group."""
+        if group := min(self._causes(key, event), key=lambda one: one.first, default=None):
+            if is_controlled_pod(event) or (event.causes and self._recreated.issuperset(event.causes)):
+                self._recreated.update(one.uid for one in event.links)
+                group.recreated.append(event)
+            else:
+                group.dependents.append(event)
+            return group
+        if isinstance(event, Termination) and container_of(key):
+            group = self._new(event.revision, container=key)
+        else:
+            group = self._burst(key, event)
+        group.roots.append(event)
+        return group
+
+    def _causes(self, key: bytes, event: Event) -> Iterator[DeletionGroup]:
+        yield from (self._terminating[one] for one in possible_containers(key) if one in self._terminating)
+        yield from (self._owners[one] for one in event.causes if one in self._owners)
+
+    def _burst(self, key: bytes, event: Event) -> DeletionGroup:
         """Continue the burst in the key's directory, unless the key is newer than it, as in a work queue."""
-        began = self._terminating.get(key, deletion.revision)
         directory = key.rpartition(b"/")[0]
-        group = self._bursts.get(directory)
-        is_near = group is not None and group.first - BURST_GAP <= began <= group.last + BURST_GAP
-        if group is None or not is_near or deletion.created >= group.first:
-            group = self._bursts[directory] = self._new(began)
-        group.first = min(group.first, began)
+        group, last = self._bursts.get(directory, (None, 0))
+        if group is None or event.revision > last + BURST_GAP or event.created >= group.first:
+            group = self._new(event.revision)
+            self._bursts[directory] = group, event.revision
         return group
 
     def _new(self, revision: int, *, by_lease: bool = False, container: bytes = b"") -> DeletionGroup:

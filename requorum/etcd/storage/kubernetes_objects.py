@@ -6,6 +6,7 @@ remove the key later. A cluster that is restored to a moment between the two fin
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from dataclasses import dataclass
@@ -13,7 +14,8 @@ from dataclasses import dataclass
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
 
-_PROTOBUF = b"k8s\0"
+_PROTOBUF, _ENCRYPTED = b"k8s\0", b"k8s:enc:"
+_DIGEST = 8
 _RAW, _METADATA, _DELETION_TIMESTAMP = 2, 1, 9  # in runtime.Unknown, in every object, and in ObjectMeta
 _NAMESPACES, _DEFINITIONS = b"namespaces", b"apiextensions.k8s.io/customresourcedefinitions"
 _CONTAINER = re.compile(rb"/[^/]+/(%b|%b)/([^/]+)" % (_NAMESPACES, re.escape(_DEFINITIONS)))
@@ -91,17 +93,54 @@ def _addresses(ips: list[str], ports: list[int]) -> frozenset[str]:
     return frozenset(found | {f"node port {one}" for one in ports if one})
 
 
-def is_terminating(value: bytes) -> bool:
-    """Return whether a value is an object with a `deletionTimestamp`. That cannot be seen in an encrypted value."""
+@dataclass(frozen=True, slots=True)
+class Links:
+    """What the garbage collector acts on. UIDs are short digests, because a timeline keeps them for every object."""
+
+    uid: bytes = b""
+    """Empty if the value is encrypted."""
+    owners: tuple[bytes, ...] = ()
+    has_controller: bool = False
+
+    def pack(self) -> bytes:
+        """Return a form that takes less memory."""
+        return b"".join((bytes([self.has_controller]), self.uid, *self.owners))
+
+    @classmethod
+    def unpack(cls, packed: bytes) -> Links:
+        """Undo `pack`."""
+        uid, *owners = [packed[at : at + _DIGEST] for at in range(1, len(packed), _DIGEST)] or [b""]
+        return cls(uid, tuple(owners), bool(packed[0]))
+
+
+def read_metadata(value: bytes) -> tuple[Links | None, bool]:
+    """Return an object's links, and whether it has a `deletionTimestamp`. Other values have no links."""
     try:
         if value.startswith(_PROTOBUF):
-            metadata = parse(parse(value[len(_PROTOBUF) :]).bytes(_RAW)).bytes(_METADATA)
-            return _DELETION_TIMESTAMP in parse(metadata).repeated
-        if value.startswith(b"{") and b'"deletionTimestamp"' in value:
-            return bool(json.loads(value)["metadata"]["deletionTimestamp"])
-    except (DataError, ValueError, LookupError, TypeError, RecursionError):
-        return False
-    return False
+            found = parse(parse(parse(value[len(_PROTOBUF) :]).bytes(_RAW)).bytes(_METADATA))
+            owners = [(one.bytes(4), bool(one.number(6))) for one in map(parse, found.repeated.get(13, ()))]
+            return _links(found.bytes(5), owners), _DELETION_TIMESTAMP in found.repeated
+        if value.startswith(b"{") and b'"metadata"' in value:
+            metadata = json.loads(value)["metadata"]
+            owners = [
+                (one["uid"].encode(), bool(one.get("controller"))) for one in metadata.get("ownerReferences") or ()
+            ]
+            return _links(metadata.get("uid", "").encode(), owners), bool(metadata.get("deletionTimestamp"))
+    except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return None, False
+    return Links() if value.startswith(_ENCRYPTED) else None, False
+
+
+def _links(uid: bytes, owners: list[tuple[bytes, bool]]) -> Links | None:
+    if not uid:
+        return None
+    own, *others = (hashlib.blake2b(one, digest_size=_DIGEST).digest() for one in (uid, *dict(owners)))
+    return Links(own, tuple(others), any(is_controller for _, is_controller in owners))
+
+
+def is_terminating(value: bytes) -> bool:
+    """Return whether a value is an object with a `deletionTimestamp`. That cannot be seen in an encrypted value."""
+    return read_metadata(value)[1]
 
 
 def container_of(key: bytes) -> tuple[str, bytes] | None:
@@ -110,6 +149,16 @@ def container_of(key: bytes) -> tuple[str, bytes] | None:
     if found is None:
         return None
     return "namespace" if found[1] == _NAMESPACES else "custom resource definition", found[2]
+
+
+def namespace_of(key: bytes) -> bytes:
+    """Return the name of an object's namespace; empty if it has none."""
+    return b"".join(one.rpartition(b"/")[2] for one in possible_containers(key)[1:])
+
+
+def resource_of(key: bytes) -> bytes:
+    """Return the prefix of all objects of the same kind, in any namespace."""
+    return key.rsplit(b"/", 2 if namespace_of(key) else 1)[0] + b"/"
 
 
 def possible_containers(key: bytes) -> list[bytes]:

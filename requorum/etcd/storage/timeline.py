@@ -18,7 +18,7 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import empty_keyspace, load_keys, read_buckets
-from requorum.etcd.storage.kubernetes_objects import container_of, is_terminating
+from requorum.etcd.storage.kubernetes_objects import Links, read_metadata
 from requorum.etcd.storage.mvcc import Key, KeyRange, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.requests import Put, Request, Revoke, Sender, read_request, read_sender
@@ -38,6 +38,10 @@ class Deletion:
     """The create_revision of the newest of them."""
     by_lease: bool
     """Their lease expired or was revoked. A base does not record that, so in its past this is inferred."""
+    links: tuple[Links, ...] = field(default=(), repr=False)
+    """Those of the Kubernetes objects among the keys."""
+    causes: tuple[bytes, ...] = field(default=(), repr=False)
+    """The UIDs of their owners that were deleted or terminating at that moment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +51,14 @@ class Termination:
     revision: int
     """If this is not above the timeline's first revision, the deletion may have begun even earlier."""
     key: bytes
+    created: int = 0
+    links: tuple[Links, ...] = field(default=(), repr=False)
+    causes: tuple[bytes, ...] = field(default=(), repr=False)
+
+    @property
+    def keys(self) -> tuple[bytes, ...]:
+        """The one key. This and the other fields mean the same as in a `Deletion`."""
+        return (self.key,)
 
 
 @dataclass(frozen=True)
@@ -165,7 +177,12 @@ class _Recorder(Keyspace):
     deletions: list[Deletion] = field(default_factory=list)
     terminations: list[Termination] = field(default_factory=list)
     _terminating: set[bytes] = field(default_factory=set)
+    _links: dict[bytes, bytes] = field(default_factory=dict)
+    """The packed links of each Kubernetes object that exists."""
+    _gone: set[bytes] = field(default_factory=set)
+    """The UIDs of the objects that are deleted or terminating. An undelete brings a UID back."""
     _dropped: list[bytes] = field(default_factory=list)
+    _dropped_links: list[Links] = field(default_factory=list)
     _created: int = 0
     _loading: int = 1
     """The revision whose records are being loaded."""
@@ -195,15 +212,17 @@ class _Recorder(Keyspace):
                 del self._lease_sizes[old.lease]
         if key and key.lease:
             self._lease_sizes[key.lease] += 1
-        if key and (is_recorded or container_of(name)):
-            self._note_termination(name, value, revision)
+        if key:
+            self._note_value(name, key, value)
         if is_recorded:
             self._touched.add(old.lease if old and not key else None)
             if old and not key:
                 self._note_drop(name)
-        elif not key and name in self._terminating:  # this deletion ended before the timeline begins
-            self._terminating.remove(name)
-            self.terminations = [one for one in self.terminations if one.key != name]
+        elif not key:  # this deletion ended before the timeline begins
+            self._links.pop(name, None)
+            if name in self._terminating:
+                self._terminating.remove(name)
+                self.terminations = [one for one in self.terminations if one.key != name]
         super().load_record(revision, name, key, value)
 
     def _end_loaded_revision(self) -> None:
@@ -216,8 +235,9 @@ class _Recorder(Keyspace):
 
     def _end_revision(self, revision: int, *, by_lease: bool) -> None:
         if self._dropped:
-            self.deletions.append(Deletion(revision, tuple(self._dropped), self._created, by_lease))
-            self._dropped, self._created = [], 0
+            keys, links = tuple(self._dropped), tuple(self._dropped_links)
+            self.deletions.append(Deletion(revision, keys, self._created, by_lease, links, self._note_gone(links)))
+            self._dropped, self._dropped_links, self._created = [], [], 0
         self.key_counts.append(len(self.keys))
 
     def apply(self, request: Request, etcd: Capabilities) -> None:
@@ -228,7 +248,8 @@ class _Recorder(Keyspace):
 
     def _put(self, put: Put) -> None:
         super()._put(put)
-        self._note_termination(put.key, put.value, self.revision)
+        if not put.keeps_value:
+            self._note_value(put.key, self.keys[put.key], put.value)
 
     def _drop(self, keys: list[bytes]) -> None:
         for key in keys:
@@ -239,11 +260,27 @@ class _Recorder(Keyspace):
         self._created = max(self._created, self.keys[key].created)
         self._dropped.append(key)
         self._terminating.discard(key)
+        if packed := self._links.pop(key, None):
+            self._dropped_links.append(Links.unpack(packed))
 
-    def _note_termination(self, key: bytes, value: bytes, revision: int) -> None:
-        if key not in self._terminating and is_terminating(value):
-            self._terminating.add(key)
-            self.terminations.append(Termination(revision, key))
+    def _note_value(self, name: bytes, key: Key, value: bytes) -> None:
+        found, is_terminating = read_metadata(value)
+        if found:
+            self._links[name] = found.pack()
+            if not is_terminating:
+                self._gone.discard(found.uid)
+        else:
+            self._links.pop(name, None)
+        if is_terminating and name not in self._terminating:
+            links = (found,) if found else ()
+            self._terminating.add(name)
+            self.terminations.append(Termination(key.changed, name, key.created, links, self._note_gone(links)))
+
+    def _note_gone(self, links: tuple[Links, ...]) -> tuple[bytes, ...]:
+        """Remember these objects as gone, and return those of their owners that went before them."""
+        causes = tuple(owner for one in links for owner in one.owners if owner in self._gone)
+        self._gone.update(one.uid for one in links)
+        return causes
 
 
 class _PackedKeys(MutableMapping[bytes, Key]):

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 from requorum import invocation
 from requorum.audit.text import visible
-from requorum.etcd.storage.deletions import DeletionGroup, group_deletions
+from requorum.etcd.storage.deletions import DeletionGroup, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
+from requorum.etcd.storage.undelete_choice import choose, find_strangers
 from requorum.etcd.undelete import UndeleteRequest, quote_key
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
 from requorum.salvage.advice import RECOVERY, Advice, UndeleteAdvice
@@ -34,7 +35,8 @@ def describe_history(
     """
     reaches = sorted(reaches, key=lambda one: not one.is_current)
     found = _find_deletions(reaches, prefix)
-    blocks = [*map(_range, reaches), *(_deletion(*one, repeated, advice) for one in found[:limit])]
+    shown = _with_suspects(found[:limit])
+    blocks = [*map(_range, reaches), *(_deletion(*one, repeated, advice) for one in shown)]
     if not any(one.is_current for one in reaches):
         blocks.append(labelled("warning", _NO_PRESENT))
     if not found:
@@ -78,8 +80,10 @@ def history_fields(
             "by_lease": group.by_lease,
             "undelete_command": _undelete_command(group, reach, restore, advice),
             "command": _undo_command(group, reach, restore, repeated, advice),
+            "possibly_related_keys": len(_keys_of(suspects)),
+            "wider_undelete_command": _undelete_command(group, reach, restore, advice, suspects) if suspects else "",
         }
-        for group, reach, restore in found[:limit]
+        for group, reach, restore, suspects in _with_suspects(found[:limit])
     ]
     return {"ranges": ranges, "deletions": deletions, "deletion_count": len(found)}
 
@@ -99,6 +103,23 @@ def _find_deletions(reaches: Sequence[Reach], prefix: bytes) -> list[tuple[Delet
     return found
 
 
+def _with_suspects(
+    found: Sequence[tuple[DeletionGroup, Reach, str | None]],
+) -> list[tuple[DeletionGroup, Reach, str | None, list[DeletionGroup]]]:
+    """Add the deletions that may belong to each, whatever their prefix."""
+    timelines = {id(reach): reach.timeline for group, reach, _ in found if any(one.links for one in group.roots)}
+    groups = {name: group_deletions(timeline) for name, timeline in timelines.items()}
+    return [(group, reach, restore, find_suspects(group, groups.get(id(reach), ()))) for group, reach, restore in found]
+
+
+def _keys_of(groups: Sequence[DeletionGroup]) -> list[bytes]:
+    return [key for group in groups for event in (*group.roots, *group.dependents) for key in event.keys]
+
+
+def _listed(keys: Sequence[bytes], shown: int = 3) -> list[str]:
+    return [f"  {quote_key(key)}" for key in keys[:shown]] + [f"  and {len(keys) - shown:,} more"] * (len(keys) > shown)
+
+
 def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None, advice: Advice) -> str:
     if restore is None or group.before not in reach.timeline:
         return ""
@@ -109,23 +130,18 @@ def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repea
     return advice.command(group.before, restore or None, accept_loss=True)
 
 
-def _undelete_command(group: DeletionGroup, reach: Reach, restore: str | None, advice: Advice) -> str:
-    """Return the command that brings only these keys back into the running cluster, if there is one."""
+def _undelete_command(
+    group: DeletionGroup, reach: Reach, restore: str | None, advice: Advice, others: Sequence[DeletionGroup] = ()
+) -> str:
+    """Return the command that brings the keys of these groups back into the running cluster, if there is one."""
     if advice is not RECOVERY or restore is None or not reach.is_current or group.by_lease:
         return ""
-    container = container_of(group.container)
-    if container and container[0] == "namespace":
-        request = UndeleteRequest(namespaces=(_printable_start(container[1]),))
-    elif container:
-        plural_name, _, api_group = container[1].partition(b".")
-        resources = b"/%b/%b/%b/" % (group.container.split(b"/")[1], api_group, plural_name)
-        prefixes = [group.container] + [resources] * (group.common_prefix not in (b"", group.container))
-        request = UndeleteRequest(tuple(map(_printable_start, prefixes)))
-    else:
-        request = UndeleteRequest((_printable_start(group.common_prefix),))
-    if not request.arguments or group.before not in reach.timeline:
+    choice = choose(group, others)
+    prefixes, namespaces = (tuple(map(_printable_start, one)) for one in (choice.prefixes, sorted(choice.namespaces)))
+    request = UndeleteRequest(prefixes, namespaces)
+    if not request.arguments or "" in prefixes or choice.revision not in reach.timeline:
         return ""
-    return UndeleteAdvice(request).command(group.before, restore or invocation.given_snapshot())
+    return UndeleteAdvice(request).command(choice.revision, restore or invocation.given_snapshot())
 
 
 def _printable_start(key: bytes) -> str:
@@ -145,21 +161,57 @@ def _range(reach: Reach) -> str:
     return visible("\n".join(lines))
 
 
-def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None, advice: Advice) -> str:
-    what = plural(group.count, "key")
+def _subject(group: DeletionGroup) -> str:
+    count = plural(group.count, "key")
     if container := container_of(group.container):
-        what = f"The {container[0]} {quote_key(container[1])}, with {what},"
-    elif group.count == 1:
-        what = f"The key {quote_key(group.common_prefix)}"
-    elif group.common_prefix:
-        what += f" with the prefix {quote_key(group.common_prefix)}"
-    when = f"at revision {group.last}" if group.first == group.last else f"in revisions {group.first} to {group.last}"
+        return f"The {container[0]} {quote_key(container[1])}, with {count},"
+    if group.dependents or group.recreated:
+        first, *more = (key for event in group.roots for key in event.keys)
+        owners = f"{quote_key(first)} and {len(more):,} more, with their" if more else f"{quote_key(first)}, with its"
+        return f"The object {owners} dependents ({count}),"
+    if group.count == 1:
+        return f"The key {quote_key(group.common_prefix)}"
+    return f"{count} with the prefix {quote_key(group.common_prefix)}" if group.common_prefix else count
+
+
+def _undelete_notes(group: DeletionGroup, reach: Reach) -> list[str]:
+    notes = []
+    if group.recreated:
+        notes.append("Pods are left to their controllers, which create them again.")
+    if group.dependents and (keys := find_strangers(choose(group), group, reach.timeline)):
+        notes += ["The command also matches keys that were deleted separately:", *_listed(keys)]
+    return notes
+
+
+def _warning(suspects: Sequence[DeletionGroup], command: str) -> str:
+    keys, first, last = _keys_of(suspects), suspects[0].first, max(one.last for one in suspects)
+    text = (
+        "Some values are encrypted, so Requorum cannot tell whether this deletion includes "
+        f"{plural(len(keys), 'other key')}, deleted {_when(first, last)}:"
+    )
+    wider = ["To bring everything back together, use this command instead:", f"  {command}"] if command else []
+    return labelled("warning", text, *_listed(keys), *wider)
+
+
+def _when(first: int, last: int) -> str:
+    return f"at revision {last}" if first == last else f"in revisions {first} to {last}"
+
+
+def _deletion(
+    group: DeletionGroup,
+    reach: Reach,
+    restore: str | None,
+    suspects: Sequence[DeletionGroup],
+    repeated: int | None,
+    advice: Advice,
+) -> str:
+    when = _when(group.first, group.last)
     if not reach.is_current:
         when += " of the old data"
     if group.by_lease:  # Only a WAL records why keys were deleted.
         when += ", when a lease ended" if group.last > reach.timeline.base_revision else ", probably when a lease ended"
     # This line is not wrapped, which would change the spaces in a key.
-    line = f"{'deleted':{LABEL_WIDTH}}{what} {when}."
+    line = f"{'deleted':{LABEL_WIDTH}}{_subject(group)} {when}."
     if group.before not in reach.timeline:
         text = "This deletion had already begun before these revisions."
         return f"{line}\n{labelled('undo', text, _OLDER.format(advice.naming))}"
@@ -171,6 +223,8 @@ def _deletion(group: DeletionGroup, reach: Reach, restore: str | None, repeated:
         )
         return f"{line}\n{labelled('undo', text)}"
     if undelete := _undelete_command(group, reach, restore, advice):
-        line += f"\n{labelled('undelete', f'  {undelete}')}"
+        line += f"\n{labelled('undelete', f'  {undelete}', *_undelete_notes(group, reach))}"
+    if suspects:
+        line += f"\n{_warning(suspects, _undelete_command(group, reach, restore, advice, suspects))}"
     command = _undo_command(group, reach, restore, repeated, advice)
     return f"{line}\n{labelled('undo', f'  {command}' if command else _NEEDS_BACKUP)}"

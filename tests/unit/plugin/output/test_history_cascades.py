@@ -1,0 +1,154 @@
+"""What `requorum history` prints when Kubernetes' garbage collector has followed a deletion."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterator
+
+import pytest
+
+from requorum import invocation
+from requorum.plugin.output.history import describe_history, history_fields
+from requorum.salvage.advice import RECOVERY
+from tests.unit.etcd.request_writer import deletion, framed, numbered, put
+from tests.unit.plugin.output.test_history_output import reach
+
+DEFINITION = "apiextensions.k8s.io/customresourcedefinitions/dbs.x.io"
+DB, SET, POD = "x.io/dbs/shop/db", "statefulsets/shop/db", "pods/shop/db-0"
+CLAIM, SECRET, SCRATCH = "persistentvolumeclaims/shop/data", "secrets/shop/login", "persistentvolumeclaims/shop/tmp"
+OWNERS = {DEFINITION: "", DB: "", SET: DB, SECRET: DB, CLAIM: SET, POD: SET, SCRATCH: POD}
+
+
+@pytest.fixture(autouse=True)
+def _typed() -> Iterator[None]:
+    with invocation.remembering(["requorum", "history"]):
+        invocation.remember_cluster("prod.yaml", ())
+        yield
+
+
+def value_of(name: str, owner: str, *, is_ending: bool = False) -> bytes:
+    """Return a custom resource in JSON, or another object in protobuf. Its UID is its name."""
+    if "." in name:
+        owners = [{"uid": owner, "controller": True}] if owner else None
+        metadata = {"uid": name, "ownerReferences": owners, "deletionTimestamp": "now" if is_ending else None}
+        return json.dumps({"metadata": metadata}).encode()
+    reference = framed(13, framed(4, owner.encode()) + numbered(6, 1)) if owner else b""
+    return b"k8s\0" + framed(2, framed(1, framed(5, name.encode()) + reference + framed(9, b"") * is_ending))
+
+
+class Script:
+    """Requests that each make one revision."""
+
+    def __init__(self, owners: dict[str, str], encrypted: tuple[str, ...] = ()) -> None:
+        self.owners, self.encrypted = dict(owners), encrypted
+        self.writes: list[tuple[bytes, bytes | None]] = []
+        self.put(*owners)
+        self.before = len(self.writes) + 1
+
+    def put(self, *names: str, is_ending: bool = False) -> Script:
+        for name in names:
+            value = value_of(name, self.owners.get(name, ""), is_ending=is_ending)
+            self.writes.append((f"/registry/{name}".encode(), b"k8s:enc:x" if name in self.encrypted else value))
+        return self
+
+    def end(self, *names: str) -> Script:
+        return self.put(*names, is_ending=True)
+
+    def delete(self, *names: str) -> Script:
+        self.writes += [(f"/registry/{name}".encode(), None) for name in names]
+        return self
+
+    def idle(self, revisions: int = 30) -> Script:
+        return self.put(*["leases/kube-system/scheduler"] * revisions)
+
+    def _reaches(self) -> list:
+        return [reach(*(deletion(key) if value is None else put(key, value) for key, value in self.writes))]
+
+    def found(self, prefix: bytes = b"") -> list[dict]:
+        return history_fields(self._reaches(), prefix, 10, None, RECOVERY)["deletions"]
+
+    def text(self) -> str:
+        return " ".join(describe_history(self._reaches(), b"", 1).split())
+
+
+def options(command: str, name: str = "--undelete") -> set[str]:
+    words = shlex.split(command)
+    return {words[at + 1].removeprefix("/registry/") for at, word in enumerate(words) if word == name}
+
+
+def deleted_definition() -> Script:
+    script = Script(OWNERS).end(DEFINITION).delete(DB, DEFINITION).idle().delete(SECRET, SET)
+    return script.end(CLAIM, POD).idle().delete(POD, SCRATCH, CLAIM)
+
+
+@pytest.mark.parametrize("prefix", [b"", b"/registry/secrets/"])
+def test_a_definition_includes_what_its_resources_own(prefix: bytes) -> None:
+    script = deleted_definition()
+    [found] = script.found(prefix)
+    assert (found["first"] - 1, found["keys"]) == (script.before, 1 if prefix else len(OWNERS))
+    assert options(found["undelete_command"]) == {DEFINITION, "x.io/dbs/", SET, SECRET, CLAIM}
+    assert (found["possibly_related_keys"], found["wider_undelete_command"]) == (0, "")
+
+
+@pytest.mark.parametrize("is_foreground", [False, True])
+def test_an_owner_includes_its_dependents(is_foreground: bool) -> None:
+    script = Script(OWNERS)
+    if is_foreground:
+        script.end(DB).idle().end(SET).idle().delete(SECRET, POD, CLAIM, SET, DB)
+    else:
+        script.delete(DB).idle().delete(SET).idle().delete(SECRET, POD, CLAIM)
+    [found] = script.found()
+    assert options(found["undelete_command"]) == {DB, SET, SECRET, CLAIM}
+    assert found["undelete_command"].endswith(f"--from-revision {script.before}")
+    assert f'The object "/registry/{DB}", with its dependents (5 keys)' in script.text()
+
+
+def test_an_owner_that_is_alive_or_has_come_back_causes_nothing() -> None:
+    script = Script(OWNERS).delete(SECRET).idle().delete(SET, CLAIM).put(SET, CLAIM).delete(CLAIM)
+    assert [one["keys"] for one in script.found()] == [2, 1, 1]
+
+
+def test_an_object_created_during_the_cascade_is_not_asked_for() -> None:
+    script = Script({DB: "", SET: DB}).delete(DB)
+    script.owners[CLAIM] = SET
+    [found] = script.put(CLAIM).delete(SET, CLAIM).found()
+    assert (found["keys"], options(found["undelete_command"])) == (3, {DB, SET})
+
+
+def test_an_owned_namespace_and_what_it_owns_are_included() -> None:
+    tenant, namespace, role = "x.io/tenants/a", "namespaces/shop", "clusterroles/shop"
+    script = Script({tenant: "", namespace: tenant, SECRET: "", role: namespace})
+    [found] = script.delete(tenant).end(namespace).delete(SECRET, namespace, role).found()
+    assert options(found["undelete_command"]) == {tenant, role}
+    assert options(found["undelete_command"], "--undelete-namespace") == {"shop"}
+
+
+@pytest.mark.parametrize(("namespaces", "named"), [(1, 0), (20, 20), (300, 0)])
+def test_a_large_cascade_has_a_short_command_and_names_what_else_it_matches(namespaces: int, named: int) -> None:
+    owner, other = "x.io/tenants/a", "secrets/n0/s1-other"
+    owned = [f"{kind}/n{at % namespaces}/s{at}" for kind in ("secrets", "configmaps") for at in range(300)]
+    script = Script({owner: "", other: "", **dict.fromkeys(owned, owner)}).delete(owner, *owned).idle().delete(other)
+    command = script.found()[0]["undelete_command"]
+    prefixes, chosen = tuple(options(command)), options(command, "--undelete-namespace")
+    assert len(command) < 1100
+    assert len(chosen) == named
+    assert all(one.startswith(prefixes) or one.split("/")[1] in chosen for one in (owner, *owned))
+    assert f'deleted separately: "/registry/{other}"' in script.text()
+
+
+def test_encrypted_keys_of_the_same_time_and_namespace_are_named() -> None:
+    elsewhere, later = "secrets/other/a", "secrets/shop/later"
+    script = Script({**OWNERS, elsewhere: "", later: ""}, encrypted=(SECRET, elsewhere, later))
+    found = script.delete(DB, SET, SECRET, elsewhere).idle(200).delete(later).found()[0]
+    assert options(found["undelete_command"]) == {DB, SET}
+    assert options(found["wider_undelete_command"]) == {DB, SET, SECRET}
+    assert found["possibly_related_keys"] == 1
+    assert f'1 other key, deleted at revision {script.before + 3}: "/registry/{SECRET}"' in script.text()
+
+
+def test_an_encrypted_owner_may_have_caused_earlier_deletions() -> None:
+    script = Script(OWNERS, encrypted=(DB,)).delete(SET, CLAIM, DB)
+    command = script.found()[1]["wider_undelete_command"]
+    assert options(command) == {DB, SET, CLAIM}
+    assert command.endswith(f"--from-revision {script.before}")
