@@ -86,6 +86,9 @@ def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:
     states = {
         name: one for name, one in states.items() if MANAGER in one.components and API not in one.pending_restarts
     }
+    # Restarting the kubelet would start a member that is down, perhaps without its data.
+    down = {name for name, facts in run.reached.items() if facts.advisor.is_run_by_kubelet and not facts.api.is_healthy}
+    states = {name: one for name, one in states.items() if name not in down or MANAGER in one.pending_restarts}
     is_pending = any(MANAGER in one.pending_restarts for one in states.values())
     is_approved = any(manifest_path(MANAGER) in line for line in run.approved_changes)
     if states and (is_pending or (is_approved if run.approved_plan else is_needed)):
