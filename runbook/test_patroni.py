@@ -1,6 +1,7 @@
 """Remove the keys with which Patroni could promote a former primary. It then elects a leader by WAL position.
 
 The deletion is appended to the WAL while etcd is stopped, so etcd applies it before it serves a client.
+A paused cluster without a primary holds no election, so it keeps the keys that it needs to be resumed.
 """
 
 from __future__ import annotations

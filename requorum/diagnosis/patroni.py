@@ -3,15 +3,18 @@
 Patroni promotes the node that the leader key names without comparing it with the others, and then rewinds those. Without
 that key it elects the node with the highest WAL position, but only among those that respond. So removing the key is safe
 only if the node that was the primary last takes part.
+
+It is also safe only if some node takes the lock afterwards, since only the leader writes `config` again. In a paused
+cluster only a running primary does, and `patronictl resume` fails without `config`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.wording import lines, rerun_with
+from requorum.diagnosis.wording import command, lines, rerun_with
 from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
 from requorum.facts.patroni import NodeState
 from requorum.problems import Problem
@@ -21,32 +24,84 @@ _BY_HAND = (
     "Stop Patroni on every node except the one that was the primary last, or the best that is left. "
     f"Then {rerun_with(_ACCEPT)}."
 )
-TASK = (
-    "Check that `patronictl list` shows the right leader. If it shows none, restart Patroni on that node. "
-    "Then start Patroni where you have stopped it."
+_RESTORE_CONFIG = lines(
+    "If `patronictl show-config` prints no settings, send them from PostgreSQL's data directory to a node's REST API:",
+    command("curl -X PUT -d @patroni.dynamic.json http://NODE:8008/config"),
 )
 
 
 def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
     """Return the text for the plan and the confirmation."""
+    labels = ", ".join(one.label for one in clusters)
+    exceptions = [
+        f"{one.label} keeps {' and '.join(one.kept)}, because a paused cluster without a primary holds no election."
+        for one in clusters
+        if one.kept
+    ]
+    election = ["Patroni will elect the node with the most data, which writes them again."]
     return lines(
-        f"{', '.join(one.label for one in clusters)}. These keys may be outdated, and will be removed before etcd serves: "
-        f"{', '.join(STALE_KEYS)}.",
-        "Patroni will elect the node with the most data, which writes them again.",
+        f"{labels}. These keys may be outdated, and will be removed before etcd serves: {', '.join(STALE_KEYS)}.",
+        *(election if len(exceptions) < len(clusters) else []),
+        *exceptions,
     )
+
+
+def list_tasks(clusters: Sequence[PatroniCluster], decisions: Decisions) -> list[str]:
+    """Return what the operator has to do for Patroni after the recovery."""
+    tasks = [
+        f"Patroni's cluster {one.label} is paused, and its settings may be outdated. "
+        "Check them with `patronictl show-config` before you run `patronictl resume`."
+        for one in clusters
+        if "config" in one.kept
+    ]
+    check = lines(
+        "Check that `patronictl list` shows the right leader. If it shows none, restart Patroni on that node, or run "
+        "`patronictl failover --candidate NODE`. Then start Patroni where you have stopped it.",
+        _RESTORE_CONFIG,
+    )
+    return [*tasks, check] if decisions.accept_failover else tasks
+
+
+def choose_kept_keys(cluster: PatroniCluster, states: Mapping[str, NodeState]) -> PatroniCluster:
+    """Return the cluster with the keys that it needs because it is paused and has no primary.
+
+    `leader` stays if it names the present standby leader. `config` stays unless it would end the pause, or turn a
+    standby cluster into one that accepts writes. If no node has answered, the recovered settings decide.
+    """
+    answers = _find_answers(cluster, states)
+    if answers and not _is_election_paused(answers):
+        return cluster
+    leaders = [name for name, one in answers.items() if one.is_standby_leader]
+    keeps = {"leader": leaders == [cluster.leader], "config": cluster.is_paused and (cluster.is_standby or not leaders)}
+    return replace(cluster, kept=tuple(name for name, is_kept in keeps.items() if is_kept))
+
+
+def _find_answers(cluster: PatroniCluster, states: Mapping[str, NodeState]) -> dict[str, NodeState]:
+    return {name: states[url] for name, url in cluster.nodes.items() if url in states}
+
+
+def _is_election_paused(answers: Mapping[str, NodeState]) -> bool:
+    return any(one.is_paused for one in answers.values()) and not any(one.is_primary for one in answers.values())
 
 
 def check_election(
     cluster: PatroniCluster, states: Mapping[str, NodeState], asker: str, *, is_preliminary: bool = False
 ) -> list[Problem]:
-    """Return a problem unless the node with the latest transactions would win. `asker` has read the states, by URL.
+    """Return problems unless the node with the latest transactions would lead. `asker` has read the states, by URL.
 
     While a replica can read an old leader key, it may report that leader's timeline from a cache instead of its own.
     A preliminary check therefore does not compare the replicas' timelines, and must be repeated once etcd is stopped.
     """
-    running = {name: states[url] for name, url in cluster.nodes.items() if url in states and states[url].position}
+    answers = _find_answers(cluster, states)
+    running = {name: one for name, one in answers.items() if one.position}
+    problems = [
+        Problem(
+            "patroni-no-leader", "", f"Patroni's cluster {cluster.label} would elect no leader. {why}", remedy, _ACCEPT
+        )
+        for why, remedy in _find_obstacles(cluster, answers)
+    ]
     if not (reason := _describe_risk(cluster, running, is_preliminary)):
-        return []
+        return problems
     nodes = (
         f"{name!r}: timeline {state.timeline}, WAL position {state.position >> 32:X}/{state.position & 0xFFFFFFFF:X}."
         if (state := running.get(name))
@@ -54,7 +109,40 @@ def check_election(
         for name, url in sorted(cluster.nodes.items())
     )
     summary = lines(f"Patroni's cluster {cluster.label} may promote a node that lacks transactions. {reason}", *nodes)
-    return [Problem("patroni-election-unsafe", "", summary, _BY_HAND, _ACCEPT)]
+    return [Problem("patroni-election-unsafe", "", summary, _BY_HAND, _ACCEPT), *problems]
+
+
+def _find_obstacles(cluster: PatroniCluster, answers: Mapping[str, NodeState]) -> Iterator[tuple[str, str]]:
+    """Yield each reason why no node would take the lock, with its remedy."""
+    afterwards = f"To recover etcd first, {rerun_with(_ACCEPT)}. Afterwards:"
+    if _is_election_paused(answers) and "config" not in cluster.kept:
+        yield (
+            "It is paused and has no running primary. The recovered data is not known to have its present settings, "
+            "and `patronictl resume` fails without them.",
+            lines(afterwards, _RESTORE_CONFIG, "Then run `patronictl resume` when the pause may end."),
+        )
+    running = [one for one in answers.values() if one.position]
+    if cluster.system_id and running and all(one.system_id not in ("", cluster.system_id) for one in running):
+        yield (
+            "Its key `initialize` has another system identifier than its nodes, as after a major upgrade. "
+            "Patroni exits when it reads that, unless it is paused.",
+            lines(afterwards, "Set that key to the identifier that pg_controldata prints, and start Patroni."),
+        )
+    if not running or any(one.is_primary for one in running):  # Neither tags nor lag keep a primary from the lock.
+        return
+    if not (positions := [one.position for one in running if one.may_promote]):
+        yield (
+            "Every running node has the tag `nofailover`, a `failover_priority` of 0 or a failed watchdog.",
+            "Correct that on the node that was the leader last, run `systemctl reload patroni` there, and rerun.",
+        )
+    elif (lag := cluster.position - max(positions)) > cluster.maximum_lag:
+        yield (
+            f"Its best candidate is {lag} bytes behind the position in the key `status`, "
+            "which is more than `maximum_lag_on_failover`.",
+            lines(
+                afterwards, "Start the last leader if it still exists, or run `patronictl failover --candidate NODE`."
+            ),
+        )
 
 
 def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState], is_preliminary: bool) -> str:
@@ -70,7 +158,7 @@ def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState], is
     winner = max(eligible, key=lambda one: (one.position, -one.timeline), default=None)
     if winner is not None and (winner.timeline, winner.position) != best:
         return "The node with the latest transactions would not win the election."
-    if cluster.has_leader and len(running) == len(cluster.nodes):
+    if cluster.leader and len(running) == len(cluster.nodes):
         followers = {name for one in running.values() for name in one.followers}
         if all(one.is_streaming for one in running.values()) and running.keys() - followers:
             return "The replicas stream from a node that the recovered data does not name."

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum import bundle, progress
 from requorum.backups.snapshot_file import read_local
 from requorum.changes import Change
 from requorum.changes.wal import Append, RemoveKeys, VerifyOnCopy
-from requorum.diagnosis.patroni import cannot_remove, check_election
+from requorum.diagnosis.patroni import cannot_remove, check_election, choose_kept_keys
 from requorum.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -64,7 +63,8 @@ def add_patroni(run: Run) -> Diagnosis:
     if obstacle:
         return found if is_accepted else found.refused([cannot_remove(facts.name, obstacle)])
     may_show_old_keys = any(one.processes for one in run.reached.values())
-    return replace(found, patroni=clusters).refused(_check_elections(run, clusters, is_preliminary=may_show_old_keys))
+    clusters, problems = _check_elections(run, clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
+    return replace(found, patroni=clusters).refused(problems)
 
 
 def _may_serve_old_keys(run: Run) -> bool:
@@ -107,20 +107,26 @@ def _describe_obstacle(facts: HostFacts, db: Db | None) -> str:
     return "\n".join(problem.summary for problem in check_sandbox(facts, "tries the removal"))
 
 
-def _check_elections(run: Run, clusters: Sequence[PatroniCluster], *, is_preliminary: bool = False) -> list[Problem]:
-    if not clusters or run.inventory.decisions.accept_failover:
-        return []
+def _check_elections(
+    run: Run, clusters: tuple[PatroniCluster, ...], *, is_preliminary: bool = False, may_choose_keys: bool = False
+) -> tuple[tuple[PatroniCluster, ...], list[Problem]]:
+    """Ask the nodes. Return the clusters with the keys that they keep, and the problems that are not accepted."""
+    is_accepted = run.inventory.decisions.accept_failover
+    if not clusters or (is_accepted and not may_choose_keys):
+        return clusters, []
     remote, deadline = run.remotes[run.current_diagnosis.survivor], time.monotonic() + SETTLE_SECONDS
     urls = sorted({url for one in clusters for url in one.nodes.values()})
     while True:
         states = parse_states(remote.run(states_command(urls), seconds=60, clients_data=True).stdout, urls)
+        chosen = tuple(choose_kept_keys(one, states) for one in clusters) if may_choose_keys else clusters
         problems = [
             problem
-            for one in clusters
+            for one in chosen
+            if not is_accepted
             for problem in check_election(one, states, remote.name, is_preliminary=is_preliminary)
         ]
         if not problems or not states or time.monotonic() >= deadline:
-            return problems
+            return chosen, problems
         time.sleep(1)
 
 
@@ -185,5 +191,5 @@ class PatroniKeys:
             time.sleep(max(0, self._since + max(one.cycle_seconds for one in self._clusters) - time.monotonic()))
 
     def check_elections(self) -> list[Problem]:
-        """Ask the nodes again, and return why an election may lose transactions, unless the operator has accepted that."""
-        return _check_elections(self._run, self._clusters)
+        """Ask the nodes again, and return why an election may fail or lose transactions, unless that is accepted."""
+        return _check_elections(self._run, self._clusters)[1]

@@ -411,8 +411,7 @@ class Run:
         tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
             tasks.insert(0, bump.result)
-        if self.inventory.decisions.accept_failover:
-            tasks.insert(0, patroni.TASK)
+        tasks[:0] = patroni.list_tasks(self.diagnosis.patroni if self.diagnosis else (), self.inventory.decisions)
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 
     def second_cluster_warning(self) -> str:

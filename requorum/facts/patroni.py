@@ -40,6 +40,15 @@ class NodeState:
     is_cascading: bool = False
     """It is configured to stream from another replica."""
     may_promote: bool = True
+    is_standby_leader: bool = False
+    """It leads a standby cluster, so it accepts no writes."""
+    is_paused: bool = False
+    system_id: str = ""
+
+    @property
+    def is_primary(self) -> bool:
+        """Whether PostgreSQL runs and accepts writes."""
+        return self.is_leader and not self.is_standby_leader and self.position > 0
 
 
 def search_command(snap_dir: str, wal_dir: str, segments: int) -> str:
@@ -78,5 +87,8 @@ def parse_states(output: str, urls: Sequence[str]) -> dict[str, NodeState]:
                 is_cascading=bool(tags.get("replicatefrom")),
                 may_promote=not (tags.get("nofailover") or found.get("watchdog_failed"))
                 and int(tags.get("failover_priority", 1)) > 0,
+                is_standby_leader=found["role"] == "standby_leader",
+                is_paused=bool(found.get("pause")),
+                system_id=str(found.get("database_system_identifier", "")),
             )
     return states

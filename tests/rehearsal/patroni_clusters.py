@@ -34,9 +34,17 @@ with open("{_ATTEMPTS}", "a", buffering=1) as log:
             print(row, "refused", file=log)
         time.sleep(0.2)
 """
+_SOURCE_PORT = 5433
+_START_SOURCE = f"""set -e
+cd /var/lib/postgresql
+programs=$(echo /usr/lib/postgresql/*/bin)
+runuser -u postgres -- $programs/initdb --no-sync --no-locale --auth=trust --username=postgres source
+printf 'host %s all samenet trust\\n' all replication >> source/pg_hba.conf
+systemd-run --unit=source --uid=postgres $programs/postgres -D $PWD/source -p {_SOURCE_PORT} -h 0.0.0.0 -c shared_buffers=16MB
+"""
 
 
-def _settings(lab: Lab, host: Host, programs: str, store: str) -> str:
+def _settings(lab: Lab, host: Host, programs: str, store: str, dynamic: dict[str, object]) -> str:
     rules = ["local all all trust", "host all all samenet trust", "host replication all samenet trust"]
     postgresql = {"use_pg_rewind": True, "pg_hba": rules, "parameters": {"shared_buffers": "16MB"}}
     settings = {
@@ -45,7 +53,7 @@ def _settings(lab: Lab, host: Host, programs: str, store: str) -> str:
         "restapi": {"listen": f"{host.address}:8008", "connect_address": f"{host.address}:8008"},
         store: {"hosts": [f"{one.address}:2379" for one in lab.hosts]},
         "bootstrap": {
-            "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 6, "postgresql": postgresql},
+            "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 6, "postgresql": postgresql, **dynamic},
             "initdb": ["no-sync"],
         },
         "postgresql": {
@@ -74,31 +82,50 @@ class Patroni:
         """The names of all nodes."""
         return [host.short for host in self.lab.hosts]
 
-    def bootstrap(self, primary: str) -> None:
-        """Create the cluster and start the clients."""
-
+    def _start_first(self, leader: str, **dynamic: object) -> None:
         def configure(host: Host) -> None:
             programs = self.lab.run(host, "systemctl stop 'postgresql*' && echo /usr/lib/postgresql/*/bin").stdout
-            put(
-                self.lab, host.short, "/etc/patroni/config.yml", _settings(self.lab, host, programs.strip(), self.store)
-            )
+            settings = _settings(self.lab, host, programs.strip(), self.store, dynamic)
+            put(self.lab, host.short, "/etc/patroni/config.yml", settings)
             put(self.lab, host.short, "/opt/client.py", _CLIENT)
             self.lab.run(host, "systemd-run --unit=client --uid=postgres python3 /opt/client.py")
 
         in_parallel(configure, self.lab.hosts)
-        self.systemctl("start", primary)
-        wait.until(lambda: self.leader() == primary, "Patroni has bootstrapped", 120, every=1)
+        self.systemctl("start", leader)
+        wait.until(lambda: self.leader() == leader, "Patroni has bootstrapped", 120, every=1)
+
+    def bootstrap(self, primary: str) -> None:
+        """Create the cluster and start the clients."""
+        self._start_first(primary)
         self.sql(primary, "create table written (id bigint)")
         self.systemctl("start", *self.nodes)
         assert self.wait_complete() == primary
+
+    def bootstrap_standby(self) -> None:
+        """Create a standby cluster. The first host has its leader, and the plain PostgreSQL that is its source."""
+        first = self.lab.hosts[0]
+        self.lab.run(first, _START_SOURCE)
+        wait.until(lambda: self.sql(first.short, "select 1", _SOURCE_PORT) == ["1"], "the source runs", 60, every=0.5)
+        self.sql(
+            first.short, "create role replicator login replication; create table written (id bigint)", _SOURCE_PORT
+        )
+        self._start_first(first.short, ttl=60, standby_cluster={"host": str(first.address), "port": _SOURCE_PORT})
+        self.systemctl("start", *self.nodes)
+        self.replicate(1)
+
+    def replicate(self, row: int) -> None:
+        """Write a row to a standby cluster's source, and wait until every node has it."""
+        self.sql(self.nodes[0], f"insert into written values ({row})", _SOURCE_PORT)
+        query = f"select id from written where id = {row}"
+        wait.until(lambda: all(self.sql(node, query) for node in self.nodes), "every node has the row", 120, every=1)
 
     def systemctl(self, verb: str, *nodes: str) -> None:
         """Start, stop or restart Patroni, and PostgreSQL with it."""
         in_parallel(lambda node: self.lab.run(node, f"systemctl {verb} patroni"), nodes)
 
-    def sql(self, node: str, statement: str) -> list[str]:
+    def sql(self, node: str, statement: str, port: int = 5432) -> list[str]:
         """Return the rows of a statement; none if it fails."""
-        return self.lab.run(node, "psql -U postgres -qAt", stdin=statement, check=False).stdout.splitlines()
+        return self.lab.run(node, f"psql -U postgres -p {port} -qAt", stdin=statement, check=False).stdout.splitlines()
 
     def leader(self) -> str:
         """Return the node that the leader key names, as the first member has it."""

@@ -13,7 +13,7 @@ from lab import Lab, wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited, empty, firewall, stop
 from tests.rehearsal.meetings import remove_firewall
-from tests.rehearsal.patroni_clusters import PACKAGES, PATRONICTL, Patroni
+from tests.rehearsal.patroni_clusters import LEADER_KEY, PACKAGES, PATRONICTL, Patroni
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_outcome, not_undone, run
 from tests.rehearsal.sabotage import sabotaged
@@ -145,6 +145,68 @@ def test_old_snapshot_of_a_paused_cluster_and_a_killed_restore(patroni: Patroni,
     lose_data(patroni, patroni.nodes)
     kill_after(patroni.lab, "RemoveKeys", "--restore", snapshot)
     assert_recovers(patroni, "restore", "--restore", snapshot)
+
+
+@pytest.fixture
+def standby(lab: Lab) -> Patroni:
+    cluster = Patroni(lab)
+    cluster.bootstrap_standby()
+    return cluster
+
+
+def wait_for_standby_leader(standby: Patroni) -> None:
+    """Wait until the node that the leader key names says that it holds the lock. A kept key alone does not show that."""
+    log = f"journalctl -u patroni --since @{int(time.time()) + 1}"
+
+    def has_lock() -> bool:
+        leader = standby.leader()
+        return bool(leader) and "standby leader with the lock" in standby.lab.run(leader, log, check=False).stdout
+
+    wait.until(has_lock, "a standby leader holds the lock", 90, every=1)
+
+
+def assert_resumes(standby: Patroni) -> None:
+    assert json.loads(standby.value("config"))["pause"] is True
+    assert "Success" in standby.lab.run("etcd-0", f"{PATRONICTL} resume --wait").stdout
+    assert "pause" not in json.loads(standby.value("config"))
+    wait_for_standby_leader(standby)
+    standby.replicate(2)
+    assert [standby.sql(node, "select pg_is_in_recovery()") for node in standby.nodes] == [["t"]] * 3
+
+
+def test_paused_standby_cluster(standby: Patroni) -> None:
+    lab = standby.lab
+    lab.run("etcd-0", f"{PATRONICTL} pause --wait")
+    empty(lab, LOST)
+    says = ["keeps leader and config", "is paused, and its settings may be outdated"]
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
+    wait_for_standby_leader(standby)
+    assert standby.leader() == "etcd-0"
+    lab.etcdctl("etcd-0", "del", LEADER_KEY)  # The cluster must also be resumable if that key has expired.
+    assert_resumes(standby)
+
+
+def test_snapshot_from_before_a_standby_cluster_was_paused(standby: Patroni, tmp_path: Path) -> None:
+    lab = standby.lab
+    restore = "--restore", save_snapshot(lab, tmp_path)
+    lab.run("etcd-0", f"{PATRONICTL} pause --wait")
+    empty(lab, lab.hosts)
+    refused = run(lab, *restore)
+    assert (refused.exit, "would elect no leader. It is paused" in refused.flat) == (6, True), refused.output
+    send = "curl -X PUT -d @patroni.dynamic.json"
+    assert_outcome(run(lab, *restore, "--accept-failover"), exit=0, outcome="recovered", verdict="restore", says=[send])
+    lab.etcdctl("etcd-0", "del", LEADER_KEY)  # as if it had expired before the leader could write the settings
+    lab.etcdctl("etcd-0", "del", "/service/orders/config")
+
+    def has_settings() -> bool:
+        url = f"http://{lab.host('etcd-0').address}:8008/config"
+        request = f"urlopen(Request('{url}', open(0, 'rb').read(), method='PUT'))"  # These hosts have no curl.
+        script = f"from urllib.request import Request, urlopen; {request}"
+        lab.run("etcd-0", f'python3 -c "{script}" < /var/lib/postgresql/orders/patroni.dynamic.json', check=False)
+        return bool(standby.value("config"))
+
+    wait.until(has_settings, "etcd has Patroni's settings", 60, every=1)
+    assert_resumes(standby)
 
 
 def test_replay_to_a_revision_before_a_switchover(patroni: Patroni, tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ without `initialize` an empty node would create a new database.
 MEMBERS, MEMBER_VALUE = b"/members/", b'"conn_url":'
 """Parts of the key and of the value with which a node reports its state."""
 
-_DEFAULT_TIMES = {"loop_wait": 10, "retry_timeout": 10}
+_DEFAULTS = {"loop_wait": 10, "retry_timeout": 10, "maximum_lag_on_failover": 1 << 20, "optime": 0}
 _V2_ROOT, _V2_VALUE = "/1", 4
 
 
@@ -33,9 +33,18 @@ class PatroniCluster:
     is_v2: bool = False
     nodes: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The URL of each node's REST API, by name; empty if only the name is known."""
-    has_leader: bool = False
+    leader: str = ""
     cycle_seconds: int = 30
     """The longest time for which a node acts on what it has read: `loop_wait` and twice `retry_timeout`."""
+    is_paused: bool = False
+    is_standby: bool = False
+    system_id: str = ""
+    """PostgreSQL's system identifier, from `initialize`."""
+    position: int = 0
+    """The leader's last WAL position, from `status`."""
+    maximum_lag: int = _DEFAULTS["maximum_lag_on_failover"]
+    kept: tuple[str, ...] = ()
+    """Those of `STALE_KEYS` that the cluster cannot do without."""
 
     @property
     def label(self) -> str:
@@ -45,7 +54,7 @@ class PatroniCluster:
     @property
     def stale_keys(self) -> list[bytes]:
         """The keys to remove. Not all of them need exist."""
-        return [self.prefix + b"/" + name.encode() for name in STALE_KEYS]
+        return [self.prefix + b"/" + name.encode() for name in STALE_KEYS if name not in self.kept]
 
 
 class PatroniFinder:
@@ -62,7 +71,8 @@ class PatroniFinder:
     @property
     def wanted_keys(self) -> list[bytes]:
         """The keys that say more about the prefixes found so far."""
-        return [key for one in self._found.values() for key in one.stale_keys]
+        names = (*STALE_KEYS, "initialize", "status")
+        return [prefix + b"/" + name.encode() for prefix, _ in self._found for name in names]
 
     def add_key(self, key: bytes, value: bytes, *, is_v2: bool = False) -> None:
         """Process a key. Only a node's report or Patroni's settings establish that a prefix is Patroni's."""
@@ -77,11 +87,22 @@ class PatroniFinder:
         if is_report:
             one = replace(one, nodes={**one.nodes, name.decode(errors="replace"): str(fields["api_url"])})
         elif name == b"config":
-            one = replace(one, cycle_seconds=_seconds(fields, "loop_wait") + 2 * _seconds(fields, "retry_timeout"))
+            standby = fields.get("standby_cluster")
+            one = replace(
+                one,
+                cycle_seconds=_number(fields, "loop_wait") + 2 * _number(fields, "retry_timeout"),
+                is_paused=str(fields.get("pause")).lower() in ("true", "on", "yes", "1"),
+                is_standby=isinstance(standby, dict) and any(map(standby.get, ("host", "port", "restore_command"))),
+                maximum_lag=_number(fields, "maximum_lag_on_failover"),
+            )
+        elif name == b"initialize":
+            one = replace(one, system_id=value.decode(errors="replace"))
+        elif name == b"status":
+            one = replace(one, position=_number(fields, "optime"))
         elif name == b"failsafe":
             one = replace(one, nodes={**{node: str(url) for node, url in fields.items()}, **one.nodes})
         elif name == b"leader":
-            one = replace(one, has_leader=True)
+            one = replace(one, leader=value.decode(errors="replace"))
         elif name in (b"sync", b"failover") and (node := fields.get("leader") or fields.get("member")):
             one = replace(one, nodes={str(node): "", **one.nodes})
         self._found[prefix, is_v2] = one
@@ -113,8 +134,8 @@ def json_object(text: bytes) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _seconds(config: Mapping[str, Any], name: str) -> int:
+def _number(fields: Mapping[str, Any], name: str) -> int:
     try:
-        return max(1, math.ceil(float(config[name])))
+        return max(1, math.ceil(float(fields[name])))
     except (KeyError, ValueError, TypeError, OverflowError):
-        return _DEFAULT_TIMES[name]
+        return _DEFAULTS[name]

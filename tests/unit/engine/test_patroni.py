@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import subprocess
 import threading
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from requorum.backups.key_store import KeyIndex
 from requorum.decisions import Decisions
-from requorum.diagnosis.patroni import check_election
+from requorum.diagnosis.patroni import check_election, choose_kept_keys, describe_removal, list_tasks
 from requorum.diagnosis.verdict.survivor import candidates
 from requorum.engine import patroni
 from requorum.engine.run import Run
@@ -30,7 +32,7 @@ from tests.unit.engine.test_bump import decided
 from tests.unit.etcd.wal_writer import FIRST, Writer
 
 REPORT = b'{"conn_url":"postgres://a","api_url":"url"}'
-CLUSTER = PatroniCluster(b"/db/orders", nodes={name: name for name in "abc"}, has_leader=True)
+CLUSTER = PatroniCluster(b"/db/orders", nodes={name: name for name in "abc"}, leader="a")
 REPLICA = NodeState(timeline=2, position=100, is_streaming=True)
 DEMOTED = NodeState(timeline=2, position=100, followers=frozenset("b"))
 
@@ -56,7 +58,7 @@ def test_clusters_are_found_in_keys_and_entries() -> None:
     }.items():
         finder.add_key(key, value)
     assert finder.clusters == (
-        PatroniCluster(b"/citus/1", False, {"a": "url", "b": "other"}, True, 25),
+        PatroniCluster(b"/citus/1", False, {"a": "url", "b": "other"}, "a", 25),
         PatroniCluster(b"/old", True, {"a": "url"}),
     )
 
@@ -119,6 +121,66 @@ def test_unsafe_election_needs_a_decision(states: dict[str, NodeState], is_safe:
     assert flags == ([] if is_safe else [("patroni-election-unsafe", "--accept-failover")])
 
 
+def test_what_can_prevent_an_election_is_read() -> None:
+    finder = PatroniFinder()
+    finder.add_key(b"/a/members/a", REPORT)
+    config = b'{"loop_wait":10,"pause":true,"standby_cluster":{"host":"source"},"maximum_lag_on_failover":"7"}'
+    values = {b"/a/config": config, b"/a/initialize": b"42", b"/a/status": b'{"optime":900}'}
+    for key in finder.wanted_keys:
+        finder.add_key(key, values.get(key, b""))
+    [one] = finder.clusters
+    assert (one.is_paused, one.is_standby, one.maximum_lag, one.system_id, one.position) == (True, True, 7, "42", 900)
+    finder.add_key(b"/a/config", b'{"loop_wait":10,"pause":"off","standby_cluster":{}}')
+    assert [(one.is_paused, one.is_standby) for one in finder.clusters] == [(False, False)]
+    answer = {"role": "standby_leader", "pause": True, "database_system_identifier": "42", "xlog": {"location": 1}}
+    state = parse_states("0 " + base64.b64encode(b"\r\n\r\n" + json.dumps(answer).encode()).decode(), ["a"])["a"]
+    assert (state.is_standby_leader, state.is_primary, state.is_paused, state.system_id) == (True, False, True, "42")
+
+
+PAUSED = replace(CLUSTER, is_paused=True)
+STANDBY = replace(PAUSED, is_standby=True)
+PRIMARY = replace(DEMOTED, is_leader=True)
+STANDBY_LEADER = replace(PRIMARY, is_standby_leader=True, is_streaming=True)
+
+
+def nodes(first: NodeState, **common) -> dict[str, NodeState]:
+    states = {"a": first, "b": REPLICA, "c": replace(REPLICA, is_streaming=False)}
+    return {name: replace(one, **common) for name, one in states.items()}
+
+
+@pytest.mark.parametrize(
+    ("cluster", "states", "kept", "obstacle"),
+    [
+        pytest.param(STANDBY, nodes(STANDBY_LEADER, is_paused=True), ("leader", "config"), "", id="paused standby"),
+        pytest.param(
+            replace(STANDBY, leader="b"), nodes(STANDBY_LEADER, is_paused=True), ("config",), "", id="old leader"
+        ),
+        pytest.param(STANDBY, nodes(STANDBY_LEADER), (), "", id="resumed since"),
+        pytest.param(STANDBY, nodes(PRIMARY, is_paused=True), (), "", id="promoted since"),
+        pytest.param(PAUSED, nodes(STANDBY_LEADER, is_paused=True), ("leader",), "is paused", id="standby since"),
+        pytest.param(CLUSTER, nodes(DEMOTED, is_paused=True), (), "is paused", id="paused since"),
+        pytest.param(PAUSED, nodes(DEMOTED, is_paused=True), ("config",), "", id="paused without a primary"),
+        pytest.param(PAUSED, nodes(NodeState(is_leader=True), is_paused=True), ("config",), "", id="stopped primary"),
+        pytest.param(STANDBY, {}, ("config",), "", id="no answer"),
+        pytest.param(CLUSTER, nodes(DEMOTED, may_promote=False), (), "nofailover", id="nofailover"),
+        pytest.param(CLUSTER, nodes(STANDBY_LEADER, may_promote=False), (), "nofailover", id="nofailover standby"),
+        pytest.param(CLUSTER, nodes(PRIMARY, may_promote=False), (), "", id="nofailover primary"),
+        pytest.param(replace(CLUSTER, position=111, maximum_lag=10), nodes(DEMOTED), (), "11 bytes", id="lag"),
+        pytest.param(replace(CLUSTER, position=110, maximum_lag=10), nodes(DEMOTED), (), "", id="allowed lag"),
+        pytest.param(replace(CLUSTER, system_id="1"), nodes(PRIMARY, system_id="2"), (), "initialize", id="upgraded"),
+        pytest.param(replace(CLUSTER, system_id="1"), nodes(PRIMARY, system_id="1"), (), "", id="same database"),
+    ],
+)
+def test_cluster_without_an_election_keeps_keys_or_needs_a_decision(cluster, states, kept, obstacle) -> None:
+    chosen = choose_kept_keys(cluster, states)
+    problems = [one for one in check_election(chosen, states, "etcd-0") if one.code == "patroni-no-leader"]
+    assert chosen.kept == kept
+    assert [obstacle in one.summary for one in problems] == [True] * bool(obstacle)
+    assert (b"/db/orders/config" in chosen.stale_keys) is ("config" not in kept)
+    assert ("will elect" in describe_removal([chosen])) is (not kept)
+    assert bool(list_tasks([chosen], Decisions())) is ("config" in kept)
+
+
 def test_timelines_of_replicas_count_only_once_etcd_is_stopped() -> None:
     states = {
         "a": NodeState(timeline=2, position=90),
@@ -150,7 +212,21 @@ def test_appended_removal_does_not_raise_the_survivors_rank() -> None:
 def outage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, voters: int = 3) -> Run:
     monkeypatch.setattr(patroni, "_read_clusters", lambda remote, facts: (CLUSTER,))
     survivor = stopped(0, data(0, members(*range(voters))))
-    return decided(tmp_path, inventory(voters), survivor, *map(emptied, range(1, voters)))
+    run = decided(tmp_path, inventory(voters), survivor, *map(emptied, range(1, voters)))
+    monkeypatch.setattr(type(run.remotes[survivor.name]), "run", lambda *_, **__: SimpleNamespace(stdout=""))
+    return run
+
+
+@pytest.mark.parametrize("flags", [[], ["--accept-failover"]])
+def test_paused_standby_cluster_keeps_its_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags) -> None:
+    run = outage(tmp_path, monkeypatch)
+    monkeypatch.setattr(patroni, "_read_clusters", lambda *_: (STANDBY,))
+    monkeypatch.setattr(patroni, "parse_states", lambda *_: nodes(STANDBY_LEADER, is_paused=True))
+    run.decide(Decisions.parse(flags))
+    run.diagnosis = patroni.add_patroni(run)
+    assert run.diagnosis.acts
+    assert "keeps leader and config" in dict(membership_changes(run))["Patroni"]
+    assert any("patronictl resume" in task for task in run.client_manual_tasks())
 
 
 @pytest.mark.parametrize(("voters", "may_lose"), [(3, True), (2, False)])
