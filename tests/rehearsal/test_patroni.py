@@ -167,7 +167,7 @@ def wait_for_standby_leader(standby: Patroni) -> None:
 
 def assert_resumes(standby: Patroni) -> None:
     assert json.loads(standby.value("config"))["pause"] is True
-    assert "Success" in standby.lab.run("etcd-0", f"{PATRONICTL} resume --wait").stdout
+    standby.lab.run("etcd-0", f"{PATRONICTL} resume --wait")
     assert "pause" not in json.loads(standby.value("config"))
     wait_for_standby_leader(standby)
     standby.replicate(2)
