@@ -164,7 +164,7 @@ class SignWithKey(Change):
     """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change.
 
     `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate before release 3.4.
-    The CAs of old kubeadm releases have no key identifier, and OpenSSL 3 fails if it is told to copy one.
+    The CAs of old kubeadm releases have no key identifier, and OpenSSL 3 fails if the extensions ask it to copy one.
     """
 
     key: str

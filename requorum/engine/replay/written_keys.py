@@ -58,7 +58,7 @@ def _read(remote: Remote, keys: Sequence[bytes], prefixes: Collection[bytes]) ->
 
 
 def _was_deleted(old: Pair, now: Pair) -> bool:
-    """Return whether an object only waits for its finalizers, or has been created anew."""
+    """Return whether an object only waits for its finalizers, or has been created again."""
     if not old.key.startswith(ROOTS):
         return False
     before, after = read_object(old.value), read_object(now.value)
