@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from requorum import operations, procedures
+from requorum import procedures
+from requorum.api import operations
 from requorum.changes import Change
 from requorum.changes.executor import Executor
 from requorum.diagnosis.endpoints import host_addresses

@@ -1,0 +1,35 @@
+"""The modules of operations that steps use, wherever their subject keeps them."""
+
+from requorum.operations import (
+    addresses,
+    backup,
+    bump,
+    certificates,
+    etcd,
+    fence,
+    image_tools,
+    manual_force,
+    marker,
+    membership,
+    pod_log,
+    restart,
+    restore,
+    space,
+)
+
+__all__ = [
+    "addresses",
+    "backup",
+    "bump",
+    "certificates",
+    "etcd",
+    "fence",
+    "image_tools",
+    "manual_force",
+    "marker",
+    "membership",
+    "pod_log",
+    "restart",
+    "restore",
+    "space",
+]
