@@ -1,8 +1,5 @@
 """etcd in a container that a systemd unit starts with `docker run` or `podman run`. Quadlet may generate that unit."""
 
-# The methods are documented in `Runtime` and `RuntimeAdvisor`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 import re

@@ -1,8 +1,5 @@
 """The two ways in which Docker's daemon starts etcd by itself: socket activation and a restart policy."""
 
-# The methods are documented in `Change`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 from dataclasses import dataclass

@@ -1,8 +1,5 @@
 """Keep podman-restart.service from starting a fenced etcd at boot."""
 
-# The methods are documented in `Change`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 from dataclasses import dataclass

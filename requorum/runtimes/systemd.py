@@ -1,8 +1,5 @@
 """etcd as a systemd service."""
 
-# The methods are documented in `Runtime` and `RuntimeAdvisor`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 import re

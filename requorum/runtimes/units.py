@@ -4,9 +4,6 @@ Their fence is a drop-in with an assertion that always fails. It is not a mask, 
 whose file is in /etc, and because Requorum could not tell its own mask from an operator's.
 """
 
-# The methods are documented in `Runtime` and `RuntimeAdvisor`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 from requorum.changes import Change

@@ -1,8 +1,5 @@
 """etcd as a service of a Docker Compose project, which Docker restarts without a systemd unit of its own."""
 
-# The methods are documented in `Runtime` and `RuntimeAdvisor`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 import shlex

@@ -3,9 +3,6 @@
 An edit of the manifest replaces the pod, so settings are edited only while it is parked. The probes are never edited.
 """
 
-# The methods are documented in `Runtime` and `RuntimeAdvisor`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 from dataclasses import dataclass, replace

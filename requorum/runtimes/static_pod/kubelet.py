@@ -5,9 +5,6 @@ other pod of that name. One that has seen a container fail waits up to five minu
 only in its memory, as is its count of failed probes. So these changes restart the kubelet, which leaves containers running.
 """
 
-# The methods are documented in `Change`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 from dataclasses import dataclass

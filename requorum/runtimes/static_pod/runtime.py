@@ -3,9 +3,6 @@
 A manifest outside the manifest directory is not run, even after a reboot. Stopping etcd therefore also fences it.
 """
 
-# The methods are documented in `Runtime` and `RuntimeAdvisor`.
-# ruff: noqa: D102
-
 from __future__ import annotations
 
 from dataclasses import dataclass
