@@ -8,9 +8,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from fractions import Fraction
 
-QUOTA_OPTION = "quota"
-"""The key of `--quota` in a run's options. Its value is a number of bytes; empty if the flag was not given."""
-
 FLAGS = {
     "lost": ("HOST", "declare this host, or a member without one, lost"),
     "survivor": ("HOST", "keep this host's data"),

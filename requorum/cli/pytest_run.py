@@ -14,8 +14,8 @@ from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Subparsers, path_argument
 from requorum.decisions import FLAGS
-from requorum.etcd.undelete import OPTIONS
 from requorum.imports import quick_imports
+from requorum.request import OPTIONS
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""

@@ -22,7 +22,7 @@ from requorum.audit.journal.file import Journal, utc_now
 from requorum.audit.journal.records import INVENTORY_COPY, ChangeEnded, CommandRan, Mode
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
-from requorum.decisions import QUOTA_OPTION, Decisions
+from requorum.decisions import Decisions
 from requorum.diagnosis import patroni
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.client_hosts import unreachable_client_hosts
@@ -54,6 +54,7 @@ from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
+from requorum.request import Request
 
 _PER_PROCESS = (
     "journal",
@@ -118,13 +119,13 @@ class Run:
     """The lines that describe those changes."""
     auth_enabled: bool = False
     """The survivor was found to have v3 authentication enabled."""
-    options: Mapping[str, str] = field(default_factory=dict)
-    """The values of the command-line options that procedures read, by name."""
-    given: Decisions = field(init=False)
-    """The flags on the command line. `inventory.decisions` also has those that a resumed run remembers."""
+    request: Request = field(default_factory=Request)
+    """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
+    is_salvaging: bool = False
+    """The diagnosis has turned into a salvage, even if no option has asked for one."""
 
     def __post_init__(self) -> None:
-        self.given = self.inventory.decisions
+        self.request = replace(self.request, decisions=self.inventory.decisions)
         self._open(dict.fromkeys(self.inventory.all_names))
 
     def _open(self, unreached: Mapping[str, Silence | None]) -> None:
@@ -171,7 +172,6 @@ class Run:
     def decide(self, decisions: Decisions) -> None:
         """Put these flags in place of the present ones."""
         self.inventory = with_decisions(self.inventory, decisions)
-        self.options = {**self.options, QUOTA_OPTION: str(decisions.quota or "")}
         self.surveyor = replace(self.surveyor, lost=frozenset(h.name for h in self.inventory.etcd.hosts if h.lost))
 
     def make_model(self) -> None:

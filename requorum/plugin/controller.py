@@ -20,7 +20,6 @@ from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.run import Run, new_run
 from requorum.engine.survey import wal_cache
-from requorum.etcd.undelete import UNDELETE_OPTION
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.platforms.registry import platforms_for
@@ -47,10 +46,10 @@ from requorum.plugin.untested_version import OPTION, UNTESTED_ADVICE, untested_v
 from requorum.procedures import inspection
 from requorum.procedures.base import Procedure
 from requorum.procedures.registry import Procedures
-from requorum.procedures.restore import RESTORE_OPTION, REVISION_OPTION
 from requorum.remote import RemoteError
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import LockedError
+from requorum.request import Request
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
@@ -80,9 +79,7 @@ class Controller(StepRunner):
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
                 f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
-        run.options = {RESTORE_OPTION: options.snapshot_of(config), REVISION_OPTION: options.revision_of(config)}
-        if undelete:
-            run.local_state[UNDELETE_OPTION] = undelete
+        run.request = Request(inventory.decisions, options.snapshot_of(config), options.revision_of(config), undelete)
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write
@@ -167,7 +164,7 @@ class Controller(StepRunner):
             if run.unanswered and (put_back.find_sources(run) or early_fence.find_unfenced(run)):
                 inspection.examine(run, breaking)
         try:
-            if may_change and UNDELETE_OPTION not in run.local_state and put_back.find_sources(run):
+            if may_change and not run.request.undelete and put_back.find_sources(run):
                 self._change_early(put_back.put_data_back, breaking)
             if may_change and early_fence.find_unfenced(run):
                 self._change_early(early_fence.fence_hosts, breaking)

@@ -19,13 +19,13 @@ from requorum import bundle, invocation
 from requorum.audit.journal.records import Mode
 from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
 from requorum.etcd.snapshot import LATEST, RESCUE
-from requorum.etcd.undelete import OPTIONS, UndeleteRequest
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
 from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.location import parse_location
 from requorum.plugin.output.layout import wrap
+from requorum.request import OPTIONS, UndeleteRequest
 
 PROJECT = bundle.ROOT
 """The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""

@@ -107,7 +107,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     such a host counts as unreachable until they have been read.
     """
     blank: dict[str, ReprovisionedError] = {}
-    run.decide(run.given)
+    run.decide(run.request.decisions)
     while True:
         try:
             run.inspect_hosts()
@@ -121,7 +121,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
             run.surveyor = replace(run.surveyor, lost=run.surveyor.lost | {error.host})
     run.adopt_recovery()
     restores, aborts = is_restoring(run), run.mode == "abort"
-    names_member = not set(run.given.lost) <= set(run.survey)
+    names_member = not set(run.request.decisions.lost) <= set(run.survey)
     used = Decisions.parse(read_earlier_flags(run.folder, run.inventory.host_names) if names_member else ())
     recalled = recall_decisions(
         run.inventory, run.survey, run.own_markers, restores=restores, aborts=aborts, once_lost=used.lost

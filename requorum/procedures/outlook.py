@@ -44,7 +44,7 @@ class Outlook:
 
 def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[], Sequence[Problem]]) -> Outlook:
     """Return the outlook of a run with these problems. `find_problems` diagnoses it, and the run is restored afterwards."""
-    saved = run.inventory, run.options, run.surveyor, run.survey, run.diagnosis, run.recovery
+    saved = run.inventory, run.is_salvaging, run.surveyor, run.survey, run.diagnosis, run.recovery
     given, asked, later = run.inventory.decisions, UNDECIDED, list[Problem]()
     tried, known = {given}, {(problem.code, problem.host) for problem in problems}
     try:
@@ -57,7 +57,7 @@ def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[]
             later += [_as_later(problem, asked) for problem in problems if (problem.code, problem.host) not in known]
             known |= {(problem.code, problem.host) for problem in problems}
     finally:
-        run.inventory, run.options, run.surveyor, run.survey, run.diagnosis, run.recovery = saved
+        run.inventory, run.is_salvaging, run.surveyor, run.survey, run.diagnosis, run.recovery = saved
     return Outlook(asked, tuple(later), tuple(problems))
 
 

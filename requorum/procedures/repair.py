@@ -44,7 +44,7 @@ class Repair(Procedure):
     terms = REPAIR
 
     def find(self) -> Collection[str]:
-        """Return the hosts to repair, from `run.reached` and `run.options`. There is no diagnosis yet."""
+        """Return the hosts to repair, from `run.reached` and `run.inventory.decisions`. There is no diagnosis yet."""
         return ()
 
     @abstractmethod

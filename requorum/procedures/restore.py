@@ -38,8 +38,8 @@ from requorum.rescued import UNCERTAIN_KEYS
 if TYPE_CHECKING:
     from requorum.engine.replay.replayer import Replayer
 
-RESTORE_OPTION = "restore"
-REVISION_OPTION = "to-revision"
+_SOURCE = "restore"
+_REPLAYER = "to-revision"
 RESTORED = "restored"
 """The role of a restored host in plan.json."""
 
@@ -52,7 +52,7 @@ class RestoreProcedure(Procedure):
 
     @property
     def _source(self) -> SnapshotSource | None:
-        return cast("SnapshotSource | None", self.run.resources.get(RESTORE_OPTION))
+        return cast("SnapshotSource | None", self.run.resources.get(_SOURCE))
 
     @property
     def _restore(self) -> Restore | None:
@@ -69,9 +69,9 @@ class RestoreProcedure(Procedure):
     def prepare(self) -> None:
         """Start reading the snapshot. It is read only once."""
         run = self.run
-        if run.options.get(RESTORE_OPTION) and self._source is None:
-            run.resources[RESTORE_OPTION] = SnapshotSource(
-                run.options[RESTORE_OPTION],
+        if run.request.restore and self._source is None:
+            run.resources[_SOURCE] = SnapshotSource(
+                run.request.restore,
                 run.inventory.cluster,
                 run.remotes,
                 identities=run.inventory.backup.identities,
@@ -108,12 +108,12 @@ class RestoreProcedure(Procedure):
     def _replayer(self) -> Replayer:
         from requorum.engine.replay.replayer import Replayer  # an ordinary run must not pay for this import
 
-        return cast("Replayer", self.run.resources.setdefault(REVISION_OPTION, Replayer(self.run)))
+        return cast("Replayer", self.run.resources.setdefault(_REPLAYER, Replayer(self.run)))
 
     def _fetch_upload(self) -> Snapshot | None:
         """Return the hosts' copy if the unfinished restore is of the given URL, so that resuming does not need S3."""
-        given = self.run.options[RESTORE_OPTION].rstrip("/")
-        revision = self.run.options.get(REVISION_OPTION, "")
+        given = self.run.request.restore.rstrip("/")
+        revision = self.run.request.to_revision
         if not is_url(given):
             return None
         for restore in filter(None, (marker.restore for marker in self.run.own_markers)):
@@ -151,7 +151,7 @@ class RestoreProcedure(Procedure):
     def conclude(self, found: Diagnosis) -> Diagnosis:
         """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
         run, restore = self.run, found.restore
-        if not run.options.get(RESTORE_OPTION) and not found.rollback and restore is None:
+        if not run.request.restore and not found.rollback and restore is None:
             remotes = [run.remotes[name] for name in run.reached]
             return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
         if restore is None or found.snapshot is None:
@@ -169,7 +169,7 @@ class RestoreProcedure(Procedure):
             return found
         ids = set(filter(None, map(own_id, run.reached.values())))
         remotes = {name: run.remotes[name] for name in run.reached}
-        given, revision = run.options[RESTORE_OPTION], run.options.get(REVISION_OPTION, "")
+        given, revision = run.request.restore, run.request.to_revision
         advice = offer_alternative(given, run.inventory, remotes, run.folder.parent, ids, revision)
         return with_advice(without_call_for_snapshot(found), damage, advice)
 
@@ -209,12 +209,12 @@ class RestoreProcedure(Procedure):
 
     def explain_verdict(self) -> str:
         """Return what an unproven verdict means for a restore."""
-        is_refused = self.run.options.get(RESTORE_OPTION) and self.run.current_diagnosis.verdict is Verdict.UNPROVEN
+        is_refused = self.run.request.restore and self.run.current_diagnosis.verdict is Verdict.UNPROVEN
         return "It could not be established that a restore is safe." if is_refused else ""
 
     def explain_refusal(self) -> str:
         """Return that the snapshot is unusable, if it is."""
-        is_unusable = self.run.options.get(RESTORE_OPTION) and self.run.current_diagnosis.snapshot is None
+        is_unusable = self.run.request.restore and self.run.current_diagnosis.snapshot is None
         return "The snapshot cannot be restored." if is_unusable else ""
 
     def inputs(self) -> Iterator[Item]:

@@ -15,12 +15,10 @@ from requorum.engine.run import Run
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
 from requorum.problems import Problem
 from requorum.procedures.base import Item
-from requorum.procedures.restore import RESTORE_OPTION, REVISION_OPTION, RestoreProcedure, describe_contents
+from requorum.procedures.restore import RestoreProcedure, describe_contents
 from requorum.rescued import UNCERTAIN_KEYS
 
 STEPS_FILE = "test_salvage.py"
-_SALVAGES = "salvages"
-"""Set in a run's options while its diagnosis is about a salvage that no option has asked for."""
 
 
 def is_available() -> bool:
@@ -31,12 +29,12 @@ def is_available() -> bool:
 def is_restoring(run: Run) -> bool:
     """Return whether a run is to begin or continue a restore of any kind, even if it is refused."""
     is_resumed = any(marker.restore and marker.restore.replayed for marker in run.own_markers)
-    return is_resumed or any(map(run.options.get, (RESTORE_OPTION, REVISION_OPTION, _SALVAGES)))
+    return is_resumed or bool(run.request.restore or run.request.to_revision or run.is_salvaging)
 
 
 def forget_salvage(run: Run) -> None:
     """Let the next diagnosis begin as an ordinary one, even if the last one has turned into a salvage."""
-    run.options = {name: value for name, value in run.options.items() if name != _SALVAGES}
+    run.is_salvaging = False
 
 
 class SalvageProcedure(RestoreProcedure):
@@ -48,7 +46,7 @@ class SalvageProcedure(RestoreProcedure):
 
     @property
     def _is_replaying(self) -> bool:
-        return bool(self.run.options.get(REVISION_OPTION) or self.run.options.get(_SALVAGES))
+        return bool(self.run.request.to_revision or self.run.is_salvaging)
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Resume or begin a replay, if one is asked for or nothing else can help."""
@@ -56,10 +54,10 @@ class SalvageProcedure(RestoreProcedure):
         given, problems = self._source.result() if self._source else (None, ())
         if problems or run.mode == "abort" or not is_available():
             return super().diagnose(found)
-        revision, unfinished = run.options.get(REVISION_OPTION, ""), rules.find_resumable(reached)
+        revision, unfinished = run.request.to_revision, rules.find_resumable(reached)
         if given and not revision:
             return self._with_later_writes(super().diagnose(found)) if unfinished is None else super().diagnose(found)
-        asked = Replayed(revision, run.options.get(RESTORE_OPTION, ""), given.sha256 if given else "")
+        asked = Replayed(revision, run.request.restore, given.sha256 if given else "")
         if unfinished and run.mode != "checks" and (revision or unfinished.restore.replayed):
             resumed = self._resume(unfinished, asked)
             if resumed is not None:
@@ -89,7 +87,7 @@ class SalvageProcedure(RestoreProcedure):
                 has_advice = error.problem.code != "nothing-to-replay"
                 return found.refused([error.problem if has_advice else replace(error.problem, remedy="")], first=True)
             found = _refusal(error.problem)
-        run.options = {**run.options, _SALVAGES: "yes"}
+        run.is_salvaging = True
         dropped = (
             f"\nAny write that is only in the other history on {', '.join(apart)} is lost. It stays in the backups."
         )
@@ -166,7 +164,7 @@ class SalvageProcedure(RestoreProcedure):
         """Yield why the options have no effect, if the cluster already comes from them."""
         if not self._is_replaying:
             yield from super().remarks()
-        elif self.run.current_diagnosis.is_already_restored and self.run.options.get(REVISION_OPTION) == RESCUE:
+        elif self.run.current_diagnosis.is_already_restored and self.run.request.to_revision == RESCUE:
             yield salvage.ALREADY_RESCUED
         elif self.run.current_diagnosis.is_already_restored:
             present = find_restored_cluster(list(self.run.reached.values()))

@@ -11,7 +11,6 @@ from typing import cast
 
 from requorum import operations
 from requorum.audit.text import size as readable
-from requorum.decisions import QUOTA_OPTION
 from requorum.diagnosis import space
 from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
@@ -150,7 +149,7 @@ class RaiseQuota(Repair):
     @property
     def quota(self) -> int:
         """The value of `--quota`; 0 if there is none. The details have it even if the survivor's marker is gone."""
-        return int(self.run.options.get(QUOTA_OPTION) or _numbers(self, "").get(QUOTA_OPTION, 0))
+        return self.run.inventory.decisions.quota or int(_numbers(self, "").get("quota", 0))
 
     def find(self) -> Collection[str]:
         """Return the hosts that have a smaller quota."""
@@ -171,7 +170,7 @@ class RaiseQuota(Repair):
     def details(self) -> Mapping[str, str]:
         """Return the original quotas and the new one."""
         original = {_ORIGINAL + name: str(configured_quota(facts)) for name, facts in self.run.reached.items()}
-        return {**original, QUOTA_OPTION: str(self.quota)}
+        return {**original, "quota": str(self.quota)}
 
     def is_past_no_return(self) -> bool:
         """Return whether a quota has been edited. The database may have outgrown the original one since."""

@@ -29,13 +29,13 @@ from requorum.diagnosis.preflight.hosts import check_can_back_up
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.backups.fetch import check_fetch_space
 from requorum.etcd.storage.usage import estimate_usage
-from requorum.etcd.undelete import UNDELETE_OPTION, UndeleteRequest, quote_key
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.facts.state.transactions import Pair, find_ended_leases
 from requorum.platforms.kubernetes.pause import Pause, plan_pause
 from requorum.problems import Problem
 from requorum.procedures.base import Item, Procedure
+from requorum.request import UndeleteRequest, quote_key
 
 if TYPE_CHECKING:
     from requorum.engine.replay.old_keys import Keys, OldKeys
@@ -58,6 +58,8 @@ _WARNINGS = {
     ),
     ENDING: "Kubernetes is still deleting these objects: {keys}. Repeat the command once they are gone.",
 }
+_NAME = "undelete"
+"""The name of the repair, and the key of its source in a run's resources."""
 
 
 @dataclass
@@ -82,7 +84,7 @@ class Undelete(Procedure):
 
     @property
     def _request(self) -> UndeleteRequest:
-        return cast(UndeleteRequest, self.run.local_state[UNDELETE_OPTION])
+        return self.run.request.undelete or UndeleteRequest()
 
     @property
     def _work(self) -> _Work:
@@ -90,18 +92,18 @@ class Undelete(Procedure):
 
     @property
     def _old_keys(self) -> OldKeys:
-        return cast("OldKeys", self.run.resources[UNDELETE_OPTION])
+        return cast("OldKeys", self.run.resources[_NAME])
 
     def applies(self) -> bool:
         """Return whether the operator has asked for it."""
-        return UNDELETE_OPTION in self.run.local_state
+        return self.run.request.undelete is not None
 
     def prepare(self) -> None:
         """Start reading the backup, if one is given."""
         from requorum.engine.replay.old_keys import OldKeys  # an ordinary run must not pay for this import
 
-        if UNDELETE_OPTION not in self.run.resources:
-            self.run.resources[UNDELETE_OPTION] = OldKeys(self.run, self._request)
+        if _NAME not in self.run.resources:
+            self.run.resources[_NAME] = OldKeys(self.run, self._request)
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Find the missing keys. Whatever else the cluster needs is left to another run."""
@@ -132,7 +134,7 @@ class Undelete(Procedure):
             self._save_list()
         self._order_writes(facts)
         has_work = work.awaits_replay or work.missing or work.pause.is_pending
-        return replace(found, repairs=(RepairWork(UNDELETE_OPTION, (facts.name,)),)) if has_work else found
+        return replace(found, repairs=(RepairWork(_NAME, (facts.name,)),)) if has_work else found
 
     def _why_not_writable(self, found: Diagnosis) -> str:
         serving = {name: facts for name, facts in self.run.reached.items() if facts.api.is_healthy}

@@ -9,7 +9,7 @@ from dataclasses import replace
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.etcd.snapshot import RESCUE
-from requorum.etcd.undelete import UndeleteRequest
+from requorum.request import UndeleteRequest
 
 
 class Advice:

@@ -17,12 +17,12 @@ from requorum.engine.snapshots.source import SnapshotSource
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.kubernetes_namespaces import is_needed
 from requorum.etcd.storage.kubernetes_order import ROOTS
-from requorum.etcd.undelete import UndeleteRequest
 from requorum.facts.host import HostFacts
 from requorum.facts.state.key_pages import page_bytes
 from requorum.facts.state.transactions import Pair, prefix_end, read_range
 from requorum.problems import Problem
 from requorum.remote import RemoteError, harmless
+from requorum.request import UndeleteRequest
 from requorum.salvage.advice import UndeleteAdvice
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from requorum.audit.text import visible
 from requorum.etcd.storage.deletions import DeletionGroup, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.etcd.storage.undelete_choice import choose, find_strangers
-from requorum.etcd.undelete import UndeleteRequest, quote_key
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
+from requorum.request import UndeleteRequest, quote_key
 from requorum.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 
 if TYPE_CHECKING:

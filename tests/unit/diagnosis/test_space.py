@@ -23,6 +23,7 @@ from requorum.operations.marker import marker_for
 from requorum.procedures import inspection, space
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.remote import Remote
+from requorum.request import Request
 from runbook import test_full_quota as steps
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, names, process, stopped, survey
 
@@ -46,7 +47,7 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
         monkeypatch.setattr(space, "measure_usage", fake_usage)
         monkeypatch.setattr(space, "read_compact_revision", lambda *_: compacted)
         run = Run(mode, inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
-        run.given = Decisions(quota=quota)
+        run.request = Request(Decisions(quota=quota))
         inspection.examine(run)
         return run
 

@@ -15,7 +15,6 @@ from requorum.changes.keys import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LA
 from requorum.engine.replay import old_keys, written_keys
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
-from requorum.etcd.undelete import UNDELETE_OPTION, UndeleteRequest
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
@@ -26,6 +25,7 @@ from requorum.platforms.registry import platforms_for
 from requorum.procedures import inspection
 from requorum.procedures.undelete import KEY_LIST, Undelete
 from requorum.remote import Remote
+from requorum.request import Request, UndeleteRequest
 from tests.unit.builders import emptied, inventory, leaderless, stopped, survey
 from tests.unit.diagnosis.test_space import FULL, HEALTHY, codes, with_quota
 from tests.unit.etcd.test_kubernetes_namespaces import ENCRYPTED, stored
@@ -50,7 +50,7 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
     def examined(hosts: list[HostFacts], *prefixes: str, namespaces: tuple[str, ...] = (), **more: object) -> Run:
         run = Run("plan", inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts), **more)
         run.platforms = platforms_for(inventory(), is_undelete=True)
-        run.local_state[UNDELETE_OPTION] = UndeleteRequest(prefixes, namespaces, revision=7)
+        run.request = Request(undelete=UndeleteRequest(prefixes, namespaces, revision=7))
         inspection.examine(run)
         return run
 

@@ -12,6 +12,7 @@ from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.snapshots.alternatives import offer_alternative
 from requorum.etcd.storage.backend import read_image
 from requorum.procedures.restore import RestoreProcedure
+from requorum.request import Request
 from requorum.salvage.rescue.bolt_writer import write_database
 from tests.unit.engine.backups.test_catalog import inventory, write
 from tests.unit.engine.replay.fake_hosts import FakeRemote
@@ -54,7 +55,7 @@ def test_the_refusal_ends_with_the_command(tmp_path: Path) -> None:
     backup = replace(run.inventory.backup, directory=PurePosixPath(tmp_path / "host"), to=tmp_path / "to")
     run.inventory, run.folder = replace(run.inventory, backup=backup), tmp_path / "runs/r1"
     run.remotes = {name: FakeRemote(name, lambda _: None) for name in run.reached}
-    run.options = {"restore": str(write(tmp_path / "nightly/2.db", GOOD[:9000], 1))}
+    run.request = Request(restore=str(write(tmp_path / "nightly/2.db", GOOD[:9000], 1)))
     procedure = RestoreProcedure(run)
     procedure.prepare()
     found = procedure.conclude(procedure.diagnose(diagnose(run.inventory, run.survey)))

@@ -30,6 +30,7 @@ from requorum.plugin.plans.basis import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
 from requorum.procedures import inspection
 from requorum.procedures.restore import RestoreProcedure
+from requorum.request import Request
 from tests.unit.builders import THREE, emptied, healthy, inventory, members, name, survey, unreachable
 
 SNAPSHOT = Snapshot("/b/snapshot.db", 2_500_000, "ab" * 32, revision=7, key_count=1200)
@@ -45,7 +46,7 @@ def restoring(
     **more: Any,
 ) -> Run:
     run = Run("recovery", chosen or inventory(), folder, run_name, "ada@desk", 1, (), recovery=run_name)
-    run.options, snapshot = {"restore": SNAPSHOT.label}, replace(SNAPSHOT, **more)
+    run.request, snapshot = Request(restore=SNAPSHOT.label), replace(SNAPSHOT, **more)
     run.survey = survey(*(hosts or EMPTIED))
     found = replace(diagnose(run.inventory, run.survey, snapshot), snapshot=snapshot)
     run.diagnosis = RestoreProcedure(run).conclude(found)

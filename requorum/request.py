@@ -1,11 +1,11 @@
-"""The options of an undelete, as a value."""
+"""What the operator has asked for on the command line, as one value."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-UNDELETE_OPTION = "undelete"
-"""The key of the request in a run's local state."""
+from requorum.decisions import UNDECIDED, Decisions
+
 OPTIONS = {
     "undelete": ("PREFIX", "bring back the deleted keys with this prefix"),
     "undelete-namespace": ("NAME", "bring back this Kubernetes namespace"),
@@ -40,6 +40,19 @@ class UndeleteRequest:
     def origin(self) -> str:
         """The revision and the backup, for a sentence."""
         return " of ".join(filter(None, (f"revision {self.revision}" if self.revision else "", self.backup)))
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The values of a run's options. They have been checked, and they never change."""
+
+    decisions: Decisions = UNDECIDED
+    """The flags as they were given. `inventory.decisions` also has those that a resumed run remembers."""
+    restore: str = ""
+    """The snapshot to restore. An abort has none, so that it works without the file."""
+    to_revision: str = ""
+    """The revision to replay to: a number, `LATEST`, or `RESCUE` for --rescue."""
+    undelete: UndeleteRequest | None = None
 
 
 def quote_key(key: bytes, limit: int = 200) -> str:
