@@ -70,7 +70,6 @@ from requorum.engine.backups.fetch import (
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
 from requorum.engine.comparisons.snapshot import compare_with_snapshot
 from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
-from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
@@ -88,7 +87,6 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
-from requorum.engine.patroni import PatroniKeys
 from requorum.engine.restart import Starter
 from requorum.engine.restart_order import Moment
 from requorum.engine.roles import Role, Roles, role
@@ -102,6 +100,7 @@ from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
+from requorum.platforms.patroni.fixture import PatroniKeys
 from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.backups import (
@@ -135,6 +134,7 @@ from requorum.plugin.steps.waiting import (
     wait_until_writable,
 )
 from requorum.problems import Problem
+from requorum.procedures.abort.fixture import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.procedures.certificates import CertificateRepair, unresponsive_members
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair

@@ -3,7 +3,6 @@
 from requorum.operations import (
     addresses,
     backup,
-    bump,
     certificates,
     etcd,
     fence,
@@ -16,6 +15,7 @@ from requorum.operations import (
     restore,
     space,
 )
+from requorum.procedures.bump import operations as bump
 
 __all__ = [
     "addresses",

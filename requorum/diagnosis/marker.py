@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
 from requorum.etcd.bump import Reason
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Marker, Restore
+from requorum.procedures.abort.rules import member_lines
 
 
 def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reached: Mapping[str, HostFacts]) -> Marker:

@@ -23,7 +23,6 @@ from requorum.audit.journal.records import INVENTORY_COPY, ChangeEnded, CommandR
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.decisions import Decisions
-from requorum.diagnosis import patroni
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
@@ -31,7 +30,6 @@ from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
-from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.comparisons.members import compare_members
 from requorum.engine.platform import Platform
@@ -46,7 +44,9 @@ from requorum.facts.marker import PATH, Marker, marker_test
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.inventory.ssh_config import current_user
+from requorum.platforms.patroni import rules as patroni
 from requorum.problems import Problem
+from requorum.procedures.abort.rules import RollbackPlan, is_marker_lost
 from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import Lock, LockedError

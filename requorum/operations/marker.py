@@ -10,7 +10,6 @@ from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.preflight.stopped import START, is_stopped
 from requorum.diagnosis.restore.records import as_record, record_for
-from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict.lineage import dropped_by_force
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig
@@ -19,6 +18,7 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline, Marker, id_of, line_of
 from requorum.facts.state.api import Member
+from requorum.procedures.abort.rules import member_lines
 
 
 def marker_for(

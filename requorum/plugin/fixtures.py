@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline
 from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
@@ -14,6 +13,7 @@ from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin.state import run_of
+from requorum.procedures.abort.fixture import ClientBaselines, HostBaseline
 
 
 @pytest.fixture

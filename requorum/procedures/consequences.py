@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from requorum import invocation
-from requorum.diagnosis import patroni
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
@@ -13,6 +12,7 @@ from requorum.engine.restart_order import Moment, can_spare_a_member
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import Bump
+from requorum.platforms.patroni import rules as patroni
 from requorum.procedures.base import Item
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."

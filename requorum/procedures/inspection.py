@@ -16,13 +16,13 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.wording import as_sentence, lines
 from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
-from requorum.engine.patroni import add_patroni
 from requorum.engine.run import Run
 from requorum.engine.snapshots.restore_survey import read_users
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
+from requorum.platforms.patroni.fixture import add_patroni
 from requorum.problems import Problem
 from requorum.procedures.base import Procedure
 from requorum.procedures.outlook import look_ahead

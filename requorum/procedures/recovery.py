@@ -8,11 +8,11 @@ from dataclasses import replace
 from requorum import operations
 from requorum.audit.report.terms import RECOVERY
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.bump import add_forced_bump
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import is_past_no_return
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
+from requorum.procedures.bump.rules import add_forced_bump
 
 
 class RecoveryProcedure(Procedure):

@@ -8,7 +8,7 @@ from requorum import __version__, invocation
 from requorum.diagnosis.assessment.means import Means
 from requorum.engine.run import Run
 from requorum.problems import Problem
-from requorum.procedures.abort import AbortProcedure
+from requorum.procedures.abort.procedure import AbortProcedure
 from requorum.procedures.base import Procedure
 from requorum.procedures.certificates import CertificateRepair
 from requorum.procedures.histories import HistoryRepair

@@ -50,7 +50,7 @@ from requorum.plugin import controller, options, untested_version
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.plugin.state import run_of
-from requorum.diagnosis.rollback import RollbackPlan
+from requorum.procedures.abort.rules import RollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from requorum.backups.key_store import SnapshotStore
-from requorum.changes import bump
 from requorum.changes.base import ChangeFailedError
 from requorum.engine.comparisons.hashes import DatabaseFile, has_hashes_of_copy
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.etcd.storage.backend import read_image
 from requorum.facts.bump import parse_forced_copy
 from requorum.facts.marker import DatabaseBump
+from requorum.procedures.bump import changes as bump
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.tail.test_copy_comparison import facts_of
 from tests.tail.test_snapshot_restore import BUMP, KEYS, FakeRemote, ctl, put

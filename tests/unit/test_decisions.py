@@ -77,7 +77,7 @@ class FakeCluster:
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     monkeypatch.setattr(LoginCheck, "run", lambda check: (False, []))
-    monkeypatch.setattr("requorum.engine.patroni._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda remote: pytest.fail("a made-up host was to be contacted"))
     with invocation.remembering(["requorum", "plan", "-i", "prod.yaml"]):
         yield FakeCluster(tmp_path, monkeypatch)

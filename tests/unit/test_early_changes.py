@@ -15,7 +15,6 @@ from requorum.diagnosis.assessment.means import Shortfall
 from requorum.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.diagnosis.keep_stopped import is_fenceable, stale_member_problems
 from requorum.diagnosis.remembered import recall_decisions
-from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.earlier_runs import read_earlier_flags
 from requorum.engine.run import Run
@@ -25,6 +24,7 @@ from requorum.operations.put_back import put_back
 from requorum.plugin.early_fence import find_unfenced
 from requorum.plugin.put_back import find_sources
 from requorum.problems import Problem
+from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.histories import HistoryRepair
 from tests.unit.builders import (
     conf,

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from requorum.diagnosis.assessment.means import Shortfall
-from requorum.engine.bump import has_v2_data
 from requorum.engine.comparisons.hashes import COMPACTED, page_bounds
 from requorum.engine.comparisons.keys import served_keys
 from requorum.engine.survey.authentication import is_auth_enabled
@@ -22,6 +21,7 @@ from requorum.etcd.storage.key_digests import KeyDigests, digest
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
+from requorum.procedures.bump.rules import has_v2_data
 from requorum.remote import Remote, UnexpectedOutputError
 
 _KEYS_SHOWN = 5

@@ -9,12 +9,10 @@ from typing import Literal, TypeVar
 
 from requorum import invocation
 from requorum.changes import Change
-from requorum.changes.bump import Force
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import command as command_line
-from requorum.engine.bump import has_v2_data
 from requorum.engine.comparisons.hashes import (
     SMALL_BYTES,
     DatabaseFile,
@@ -31,9 +29,11 @@ from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import ForcedCopy, aside_id, is_bumped, parse_forced_copy, revision_of
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.state.database import read_database
-from requorum.operations.bump import stage, staged_snap_dir
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
+from requorum.procedures.bump.changes import Force
+from requorum.procedures.bump.operations import stage, staged_snap_dir
+from requorum.procedures.bump.rules import has_v2_data
 from requorum.remote import RemoteError, UnexpectedOutputError, harmless
 
 Result = TypeVar("Result")

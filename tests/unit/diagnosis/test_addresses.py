@@ -20,7 +20,6 @@ from requorum.diagnosis.addresses import (
 )
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
 from requorum.diagnosis.preflight.certificates import certificate_orders
-from requorum.diagnosis.rollback import member_lines, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.verdict.unreachable import likely_urls
@@ -34,6 +33,7 @@ from requorum.inventory import Inventory
 from requorum.platforms.endpoint_list import text_with_endpoints
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
+from requorum.procedures.abort.rules import member_lines, plan_rollback
 from tests.unit import builders
 from tests.unit.builders import (
     STARTING,

@@ -33,7 +33,7 @@ Examine = Callable[..., Run]
 
 @pytest.fixture
 def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
-    monkeypatch.setattr("requorum.engine.patroni._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))

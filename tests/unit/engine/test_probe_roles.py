@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from requorum.changes.files import RemoveFile
-from requorum.diagnosis.rollback import plan_rollback
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.containers.manifest import SAVED_MANIFEST
@@ -19,6 +18,7 @@ from requorum.facts.marker import Baseline
 from requorum.operations.etcd import stop
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
+from requorum.procedures.abort.rules import plan_rollback
 from requorum.runtimes.static_pod.changes import AwaitPod
 from requorum.runtimes.static_pod.probe import (
     remove_probe_while_running,

@@ -14,11 +14,11 @@ from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
 from requorum.changes.files import RemoveFile
 from requorum.changes.restore import CommitRestore, DiscardRestored, InstallRestored, StageRestore
 from requorum.diagnosis.restore.records import as_record
-from requorum.diagnosis.rollback import plan_rollback, rollback_actions
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import FORCED_PATH
 from requorum.facts.restore import STAGING_PREFIX, Stage, stage_of
 from requorum.operations.marker import marker_for
+from requorum.procedures.abort.rules import plan_rollback, rollback_actions
 from tests.unit.builders import (
     STOPPED,
     conf,

@@ -193,7 +193,7 @@ def run(case: Case, sshd: Sshd, network: FakeNetwork, tmp_path: Path, monkeypatc
     monkeypatch.setattr(Surveyor, "probe_ports_again", lambda *_: {})
     monkeypatch.setattr(Remote, "_execute", lambda *_: pytest.fail("a command was to be run"))
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
-    monkeypatch.setattr("requorum.engine.patroni._read_clusters", lambda *_: ())
+    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda *_: ())
     listed = with_decisions(replace(inventory(), steps=case.steps), Decisions(lost=case.lost))
     with closing(Run(case.mode, listed, tmp_path, "20261219T180000Z", "eve@desk", 1, ())) as found:
         inspection.examine(found, may_go_ahead=True)

@@ -16,7 +16,6 @@ from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles
 from requorum.diagnosis.preflight.start_failures import down_reasons
-from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config import env_file
 from requorum.facts.client_host import with_clients
@@ -30,6 +29,7 @@ from requorum.operations.backup import BackupPaths
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
+from requorum.procedures.abort.rules import rollback_actions
 from requorum.runtimes.static_pod import probe as pod_probe
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
 from requorum.runtimes.static_pod.probe import probe_needs_all_members

@@ -17,7 +17,6 @@ import pytest
 
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.addresses import is_stalled, with_move
-from requorum.engine import patroni
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.replay.replayer import Replayer
@@ -38,6 +37,7 @@ from requorum.facts.machine.activity import Activity
 from requorum.facts.network import ports
 from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.inventory import Inventory
+from requorum.platforms.patroni import fixture as patroni
 from requorum.problems import Problem
 from requorum.remote import Remote
 from requorum.remote.result import Result

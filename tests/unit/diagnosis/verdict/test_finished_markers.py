@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.rollback import plan_rollback
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.engine.run import Run
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -17,6 +16,7 @@ from requorum.facts.marker import Marker
 from requorum.operations.marker import marker_for
 from requorum.problems import Problem
 from requorum.procedures import inspection
+from requorum.procedures.abort.rules import plan_rollback
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -68,7 +68,7 @@ def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tup
     run.surveyor = OfflineSurveyor(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("requorum.engine.run.compare_members", lambda remotes, reached: {})
-        patch.setattr("requorum.engine.patroni._read_clusters", lambda remote, facts: ())
+        patch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
         inspection.examine(run)
     return run
 

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.rollback import member_lines, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.marker import Baseline
+from requorum.procedures.abort.rules import member_lines, plan_rollback
 from tests.unit.builders import (
     data,
     emptied,

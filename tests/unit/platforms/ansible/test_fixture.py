@@ -10,13 +10,13 @@ import pytest
 
 from requorum.changes import Change
 from requorum.changes.executor import ChangeStoppedError, Model
-from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run, new_run
 from requorum.platforms.ansible.facts import RECORD_NAME, Original
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.ansible.reader import read
 from requorum.platforms.registry import platforms_for
+from requorum.procedures.abort.rules import RollbackPlan
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey
 from tests.unit.diagnosis.preflight.test_certificates import SIGNS

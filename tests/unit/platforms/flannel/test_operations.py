@@ -15,7 +15,6 @@ from requorum.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
-from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_host
@@ -44,6 +43,7 @@ from requorum.platforms.flannel.operations import (
     roll_back,
     set_endpoints,
 )
+from requorum.procedures.abort.rules import rollback_actions
 from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell, stand_in, variables_of
 

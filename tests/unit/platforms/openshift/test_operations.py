@@ -15,7 +15,6 @@ from requorum.changes.files import EditFile, RemoveFile, WriteFile
 from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
-from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
@@ -34,6 +33,7 @@ from requorum.platforms.openshift.changes import RestartMaster
 from requorum.platforms.openshift.facts import Master, master_of
 from requorum.platforms.openshift.operations import remove_original, roll_back, set_endpoints
 from requorum.platforms.registry import platforms_for
+from requorum.procedures.abort.rules import rollback_actions
 from tests.unit.builders import (
     emptied,
     healthy,

@@ -16,7 +16,7 @@ from dataclasses import replace
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import command, lines, rerun_with
 from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
-from requorum.facts.patroni import NodeState
+from requorum.platforms.patroni.facts import NodeState
 from requorum.problems import Problem
 
 _ACCEPT = Decisions(accept_failover=True)

@@ -10,7 +10,6 @@ from requorum import bundle, progress
 from requorum.backups.snapshot_file import read_local
 from requorum.changes import Change
 from requorum.changes.wal import Append, RemoveKeys, VerifyOnCopy
-from requorum.diagnosis.patroni import cannot_remove, check_election, choose_kept_keys
 from requorum.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -30,9 +29,10 @@ from requorum.etcd.storage.replayed import PendingWrites
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.removal import committed_records, removal_requests
 from requorum.facts.host import HostFacts
-from requorum.facts.patroni import parse_states, search_command, states_command
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import aside_directory
+from requorum.platforms.patroni.facts import parse_states, search_command, states_command
+from requorum.platforms.patroni.rules import cannot_remove, check_election, choose_kept_keys
 from requorum.problems import Problem
 from requorum.remote import Remote, UnexpectedOutputError, harmless
 

@@ -15,9 +15,7 @@ import pytest
 
 from requorum.backups.key_store import KeyIndex
 from requorum.decisions import Decisions
-from requorum.diagnosis.patroni import check_election, choose_kept_keys, describe_removal, list_tasks
 from requorum.diagnosis.verdict.survivor import candidates
-from requorum.engine import patroni
 from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
@@ -25,11 +23,13 @@ from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.requests import V2, Delete, Txn, read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.removal import committed_records, removal_requests
-from requorum.facts.patroni import NodeState, parse_states, search_command, states_command
+from requorum.platforms.patroni import fixture as patroni
+from requorum.platforms.patroni.facts import NodeState, parse_states, search_command, states_command
+from requorum.platforms.patroni.rules import check_election, choose_kept_keys, describe_removal, list_tasks
 from requorum.procedures.consequences import membership_changes
 from tests.unit.builders import data, emptied, inventory, members, stopped
-from tests.unit.engine.test_bump import decided
 from tests.unit.etcd.wal_writer import FIRST, Writer
+from tests.unit.procedures.bump.test_bump import decided
 
 REPORT = b'{"conn_url":"postgres://a","api_url":"url"}'
 CLUSTER = PatroniCluster(b"/db/orders", nodes={name: name for name in "abc"}, leader="a")

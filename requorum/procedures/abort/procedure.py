@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from requorum.audit.report.terms import Terms
 from requorum.diagnosis.assessment.hosts import without_bootstrapped
-from requorum.diagnosis.rollback import RollbackPlan, plan_rollback
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
+from requorum.procedures.abort.rules import RollbackPlan, plan_rollback
 from requorum.procedures.base import Item, Procedure
 
 

@@ -15,7 +15,6 @@ from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.diagnosis.restore.preflight import _highest_revision
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.engine.bump import add_forced_bump
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import MARGIN, Reason
@@ -25,6 +24,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of, parse
 from requorum.inventory import Inventory
 from requorum.plugin.output import confirm
+from requorum.procedures.bump.rules import add_forced_bump
 from tests.unit.builders import (
     STOPPED,
     THREE,

@@ -1,0 +1,1 @@
+"""The abort: return the hosts to the state in their markers, if the point of no return has not passed."""
