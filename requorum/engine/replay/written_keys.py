@@ -61,6 +61,8 @@ def _was_deleted(old: Pair, now: Pair) -> bool:
     """Return whether an object only waits for its finalizers, or has been created again."""
     if not old.key.startswith(ROOTS):
         return False
+    if now.version == 1 and now.value != old.value:  # This also works for an encrypted object, whose UID is hidden.
+        return True
     before, after = read_object(old.value), read_object(now.value)
     return is_terminating(now.value) or bool(before and after and before.uid != after.uid)
 

@@ -48,6 +48,8 @@ class Pair:
     key: bytes
     value: bytes = field(repr=False)
     lease: int = 0
+    version: int = field(default=0, compare=False)
+    """How often the key has been written since its creation, if it was read from a running cluster."""
 
     @property
     def size(self) -> int:
@@ -135,9 +137,8 @@ def _parse(remote: Remote, result: Result) -> list[Pair]:
 
     def collect(one: dict[str, Any]) -> None:  # The objects around the keys differ between releases.
         if "key" in one:
-            found.append(
-                Pair(base64.b64decode(one["key"]), base64.b64decode(one.get("value", "")), one.get("lease", 0))
-            )
+            key, value = base64.b64decode(one["key"]), base64.b64decode(one.get("value", ""))
+            found.append(Pair(key, value, one.get("lease", 0), one.get("version", 0)))
 
     if result.exit != 0:
         raise _failure(remote, "the requested keys", result.stderr)

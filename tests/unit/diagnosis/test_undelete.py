@@ -236,3 +236,15 @@ def test_a_key_that_a_client_deletes_again_fails_the_step(shop, monkeypatch, old
     problems = [(one.code, old.key.decode() in one.summary) for one in undelete.check_written()]
     assert problems == [("undelete-deleted-again", True)] * (outcome == DELETED)
     assert (undelete.run.folder / KEY_LIST).read_text() == f'"{old.key.decode()}"\t{outcome}\n'
+
+
+@pytest.mark.parametrize(("version", "outcome"), [(1, DELETED), (2, OTHER_SECRET)], ids=["created again", "updated"])
+def test_an_encrypted_secret_that_changes_during_the_watch(shop, monkeypatch, version, outcome) -> None:
+    old = replace(PASSWORD, value=b"k8s:enc:aescbc:v1:key:old")
+    now = replace(old, value=b"k8s:enc:aescbc:v1:key:new", version=version)
+    undelete = shop(HEALTHY, old=[old])
+    undelete.run.mode = "recovery"
+    monkeypatch.setattr(time, "sleep", lambda _: KEYS[0].append(now))
+    write_of(undelete).outcomes[old.key] = WRITTEN
+    assert [one.code for one in undelete.check_written()] == ["undelete-deleted-again"] * (outcome == DELETED)
+    assert write_of(undelete).outcomes[old.key] == outcome
