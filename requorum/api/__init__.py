@@ -54,7 +54,6 @@ from requorum.diagnosis.preflight.renewal import needs_restart
 from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.diagnosis.preflight.stopped import is_stopped
-from requorum.diagnosis.restore.preflight import check_restorable
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
 from requorum.engine import paths
@@ -68,7 +67,6 @@ from requorum.engine.backups.fetch import (
     temporary_space_notes,
 )
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
-from requorum.engine.comparisons.snapshot import compare_with_snapshot
 from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
 from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
@@ -90,8 +88,6 @@ from requorum.engine.joins.stale_members import (
 from requorum.engine.restart import Starter
 from requorum.engine.restart_order import Moment
 from requorum.engine.roles import Role, Roles, role
-from requorum.engine.snapshots.restore import Restoration
-from requorum.engine.snapshots.trial import distribute_snapshot
 from requorum.engine.survey.coverage import describe_left_out
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.restore import stage_of
@@ -139,9 +135,13 @@ from requorum.procedures.certificates import CertificateRepair, unresponsive_mem
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.registry import uncorrected
+from requorum.procedures.restore.comparison import compare_with_snapshot
+from requorum.procedures.restore.fixture import Restoration
+from requorum.procedures.restore.preflight import check_restorable
+from requorum.procedures.restore.snapshots.trial import distribute_snapshot
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import with_wrong_owner
-from requorum.procedures.undelete import Undelete
+from requorum.procedures.undelete.procedure import Undelete
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 

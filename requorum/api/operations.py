@@ -12,10 +12,10 @@ from requorum.operations import (
     membership,
     pod_log,
     restart,
-    restore,
     space,
 )
 from requorum.procedures.bump import operations as bump
+from requorum.procedures.restore import operations as restore
 
 __all__ = [
     "addresses",

@@ -5,12 +5,12 @@ from __future__ import annotations
 from requorum import progress
 from requorum.changes import sandbox
 from requorum.changes.base import quote
-from requorum.changes.restore import define_restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import Db
 from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
 from requorum.facts.state.key_pages import PAGES
+from requorum.procedures.restore.changes import define_restore
 from requorum.remote.watch import WATCH
 
 _PEER = "http://127.0.0.1:2380"

@@ -14,8 +14,8 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Subparsers, path_argument
 
 if TYPE_CHECKING:
-    from requorum.engine.backups.take import Outcome
     from requorum.inventory import Inventory
+    from requorum.procedures.backup.procedure import Outcome
 
 _DETAILS = """\
 Save a snapshot, any v2 data, and each member's configuration and certificates
@@ -82,8 +82,8 @@ def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document)
     from requorum.backups.decryption import IdentityError
     from requorum.backups.encryption import parse_recipients
     from requorum.engine.backups.catalog import backups_location
-    from requorum.engine.backups.take import NoBackupError, take_backup
     from requorum.plugin import signals
+    from requorum.procedures.backup.procedure import NoBackupError, take_backup
     from requorum.remote import LocalDiskFullError
     from requorum.remote.control_lock import LockedError
 

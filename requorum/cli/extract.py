@@ -83,7 +83,7 @@ def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, .
 
     from requorum.backups.format import SavedFile, config_archive
     from requorum.backups.plain_copy import copy_from_backup
-    from requorum.engine.backups.configuration import write_for_host
+    from requorum.procedures.restore.configuration import write_for_host
     from requorum.remote import temp_directory
 
     name = config_archive(args.config) if args.file is None else args.file.removesuffix(ENCRYPTED)

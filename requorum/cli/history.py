@@ -88,9 +88,9 @@ def run(args: argparse.Namespace) -> int:
 
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.backups.snapshot_file import SnapshotError
-    from requorum.engine.replay.history import read_history, read_local_history
     from requorum.plugin import signals
     from requorum.plugin.output.history import describe_history, history_fields
+    from requorum.procedures.restore.salvage.history import read_history, read_local_history
     from requorum.remote import RemoteError
     from requorum.salvage.advice import RECOVERY
     from requorum.salvage.inputs import open_inputs

@@ -96,7 +96,7 @@ def _verify_data(args: argparse.Namespace, kind: str) -> int:
     from requorum.audit.integrity.verify_text import describe_rows
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.audit.stdout import show
-    from requorum.engine.backups.verification import verify_backup, verify_file
+    from requorum.procedures.backup.verification import verify_backup, verify_file
 
     if args.digest or args.allowed_signers:
         args.parser.error(f"{args.directory} is a {kind}, which has no seal. Omit --digest and --allowed-signers.")

@@ -6,7 +6,6 @@ from collections.abc import Collection, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.preflight.requirements import check_sandbox
-from requorum.diagnosis.restore.versions import restore_tool_version
 from requorum.diagnosis.verdict.members import classify, classify_outage
 from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.etcd.versions import capabilities
@@ -14,6 +13,7 @@ from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker, is_learner
 from requorum.inventory import Inventory
+from requorum.procedures.restore.versions import restore_tool_version
 
 
 def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool:

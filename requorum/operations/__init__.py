@@ -12,7 +12,6 @@ from requorum.operations import (
     membership,
     pod_log,
     restart,
-    restore,
     space,
 )
 from requorum.procedures.bump import operations as bump
@@ -30,6 +29,5 @@ __all__ = [
     "membership",
     "pod_log",
     "restart",
-    "restore",
     "space",
 ]

@@ -9,7 +9,7 @@ from requorum.changes import Change
 from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.preflight.stopped import START, is_stopped
-from requorum.diagnosis.restore.records import as_record, record_for
+from requorum.diagnosis.restores import as_record, record_for
 from requorum.diagnosis.verdict.lineage import dropped_by_force
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig

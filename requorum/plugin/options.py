@@ -431,7 +431,7 @@ def revision_of(config: pytest.Config) -> str:
             f"--to-revision needs a revision, which is a positive whole number, or `{LATEST}`. Found {quoted(given)}.",
             f"`{invocation.subcommand('history')}` shows the revisions that can be reached. Nothing was changed.",
         )
-    from requorum.procedures import salvage
+    from requorum.procedures.restore.salvage import procedure as salvage
 
     if not salvage.is_available():
         flag = "--rescue" if config.option.rescue else "--to-revision"

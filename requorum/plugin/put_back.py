@@ -22,7 +22,7 @@ from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.screen import Write
 from requorum.procedures.registry import means_of
-from requorum.procedures.salvage import is_restoring
+from requorum.procedures.restore.salvage.procedure import is_restoring
 
 
 def find_sources(run: Run) -> dict[str, Process | str]:

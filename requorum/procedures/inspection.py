@@ -17,7 +17,6 @@ from requorum.diagnosis.wording import as_sentence, lines
 from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.run import Run
-from requorum.engine.snapshots.restore_survey import read_users
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ReprovisionedError
@@ -27,7 +26,8 @@ from requorum.problems import Problem
 from requorum.procedures.base import Procedure
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import Procedures, means_of, repairable_faults, unknown_repairs
-from requorum.procedures.salvage import forget_salvage, is_restoring
+from requorum.procedures.restore.facts import read_users
+from requorum.procedures.restore.salvage.procedure import forget_salvage, is_restoring
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""

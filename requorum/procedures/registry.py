@@ -16,10 +16,10 @@ from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.recovery import RecoveryProcedure
 from requorum.procedures.repair import Repair
 from requorum.procedures.replace import ReplaceMembers
-from requorum.procedures.salvage import SalvageProcedure
+from requorum.procedures.restore.salvage.procedure import SalvageProcedure
 from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import StartRepair
-from requorum.procedures.undelete import Undelete
+from requorum.procedures.undelete.procedure import Undelete
 
 REPAIRS: list[type[Repair]] = [
     HistoryRepair,

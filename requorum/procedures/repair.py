@@ -19,7 +19,7 @@ from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item, Procedure
-from requorum.procedures.salvage import is_restoring
+from requorum.procedures.restore.salvage.procedure import is_restoring
 
 REPAIR_ROLE = "repair "
 """In plan.json, the hosts of a repair have this role, followed by its name."""

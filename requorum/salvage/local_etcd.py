@@ -22,12 +22,12 @@ from requorum import progress
 from requorum.backups.file_types import BLOCK
 from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.changes import sandbox
-from requorum.changes.replay import FLAGS
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
 from requorum.problems import Problem
+from requorum.procedures.restore.salvage.scripts import FLAGS
 from requorum.remote import temp_directory
 from requorum.salvage.advice import Advice
 from requorum.salvage.sandbox import OF_ONE_BASE, Sandbox

@@ -15,7 +15,6 @@ from typing import BinaryIO
 
 from requorum import progress
 from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
-from requorum.changes.replay import RESULT
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
@@ -23,6 +22,7 @@ from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import SandboxLog
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
+from requorum.procedures.restore.salvage.scripts import RESULT
 from requorum.remote.recording import recorded_errors
 from requorum.salvage.advice import Advice
 

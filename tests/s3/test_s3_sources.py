@@ -8,7 +8,7 @@ import pytest
 
 from requorum.backups.stores.s3_client import S3Client
 from requorum.parsing.location import S3Url
-from tests.unit.engine.snapshots.test_source import GOOD, PACKERS, TAKEN, accepted, backup, refused
+from tests.unit.procedures.restore.test_source import GOOD, PACKERS, TAKEN, accepted, backup, refused
 
 
 def test_each_form_and_fault(s3_url: S3Url, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,12 +18,12 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.backups.stores import s3
 from requorum.backups.stores.base import StoreError
 from requorum.backups.stores.s3_client import S3Client
-from requorum.engine.snapshots.search import search_bucket
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url
+from requorum.procedures.restore.snapshots.search import search_bucket
 from requorum.remote.control_lock import LockedError
-from tests.unit.engine.backups.test_catalog import codes, inventory
-from tests.unit.engine.backups.test_take import World, world
+from tests.unit.procedures.backup.test_catalog import codes, inventory
+from tests.unit.procedures.backup.test_procedure import World, world
 
 __all__ = ["world"]
 
@@ -31,7 +31,7 @@ UPLOADER = """
 import sys
 from requorum.backups.catalog import open_backups
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.engine.snapshots.search import search_bucket
+from requorum.procedures.restore.snapshots.search import search_bucket
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.parsing.location import parse_location
 with open_backups(parse_location(sys.argv[1]), "prod").begin() as new:

@@ -17,8 +17,6 @@ import pytest
 
 from requorum.backups.key_store import KeyValue
 from requorum.backups.snapshot_file import SnapshotError, open_store, read_file
-from requorum.changes.replay import DIRECTORY, RESULT
-from requorum.engine.replay.sandbox import replay
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import buckets_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
@@ -29,6 +27,8 @@ from requorum.etcd.storage.wal import sandbox_log
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import capabilities
+from requorum.procedures.restore.salvage.sandbox import replay
+from requorum.procedures.restore.salvage.scripts import DIRECTORY, RESULT
 from requorum.remote import Remote
 from tests.tail.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
 from tests.tail.tail_host import LocalHost, facts_of

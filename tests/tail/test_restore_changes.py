@@ -15,7 +15,9 @@ import pytest
 
 from requorum.changes import Change, ChangeFailedError
 from requorum.changes.data_dir import MoveAside, MoveBack
-from requorum.changes.restore import (
+from requorum.etcd.identity import initial_member_id
+from requorum.facts.restore import STAGING_PREFIX
+from requorum.procedures.restore.changes import (
     CommitRestore,
     DisarmStoredAlarms,
     DiscardRestored,
@@ -23,8 +25,6 @@ from requorum.changes.restore import (
     RemoveStaging,
     StageRestore,
 )
-from requorum.etcd.identity import initial_member_id
-from requorum.facts.restore import STAGING_PREFIX
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.unit.local_shell import LocalShell
 

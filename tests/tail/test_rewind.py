@@ -25,7 +25,7 @@ from tests.tail.test_bump import everything
 from tests.tail.test_snapshot_restore import ctl, put, restored, save
 from tests.tail.test_sources import stop_and_copy
 from tests.unit.builders import DEAF
-from tests.unit.engine.replay.fake_hosts import FakeHosts
+from tests.unit.procedures.restore.fake_hosts import FakeHosts
 
 ENDED = 7
 """The lease of the keys below /session/."""

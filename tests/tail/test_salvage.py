@@ -33,7 +33,7 @@ from tests.tail.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.
 AS_NOBODY = f"""import os, sys, encodings.ascii
-import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.engine.replay.history
+import requorum.salvage.rebuild, requorum.salvage.local_etcd, requorum.salvage.output, requorum.procedures.restore.salvage.history
 import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
 import requorum.salvage.inspection.output, requorum.salvage.inspection.prediction, encodings.unicode_escape

@@ -13,8 +13,8 @@ import pytest
 
 from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
-from requorum.changes.keys import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.facts.state.transactions import Pair, find_ended_leases, prefix_end, read_range
+from requorum.procedures.undelete.changes import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.remote import Remote, RemoteError, Result
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 

@@ -19,7 +19,7 @@ from requorum.diagnosis.assessment.origins import (
     revision_of,
 )
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.diagnosis.restore.records import find_superseded
+from requorum.diagnosis.restores import find_superseded
 from requorum.diagnosis.verdict.lineage import (
     find_stale_members,
     first_difference,

@@ -15,7 +15,7 @@ from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Means, recor
 from requorum.diagnosis.assessment.origins import is_blank
 from requorum.diagnosis.assessment.selection import Selection, select_history
 from requorum.diagnosis.preflight.stopped import has_failed_start
-from requorum.diagnosis.restore.records import find_superseded
+from requorum.diagnosis.restores import find_superseded
 from requorum.diagnosis.verdict.lineage import first_difference, own_id
 from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts

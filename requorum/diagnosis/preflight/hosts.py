@@ -19,7 +19,6 @@ from requorum.diagnosis.preflight.start_failures import (
     port_conflicts,
     start_obstacles,
 )
-from requorum.diagnosis.restore.versions import check_etcdutl
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
@@ -31,6 +30,7 @@ from requorum.facts.machine.system import BACKUP_STEM
 from requorum.facts.pki.certificates import trust_mismatch
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
+from requorum.procedures.restore.versions import check_etcdutl
 
 MAX_CLOCK_SKEW_SECONDS = 5.0
 """The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""

@@ -32,7 +32,6 @@ from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.restore.rules import Decision, decide_restore
 from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.verdict.lineage import removed_by
@@ -60,6 +59,7 @@ from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.procedures.abort.rules import RollbackPlan
+from requorum.procedures.restore.rules import Decision, decide_restore
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data
-from requorum.diagnosis.restore.records import find_superseded
+from requorum.diagnosis.restores import find_superseded
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum
 from requorum.diagnosis.verdict.unreachable import addresses_of_member, describe_listeners

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from requorum.diagnosis.preflight.start_failures import advertised_url_problem
-from requorum.diagnosis.restore.records import find_superseded, is_outdated
+from requorum.diagnosis.restores import find_superseded, is_outdated
 from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir

@@ -16,7 +16,7 @@ from requorum.diagnosis.assessment.versions import Disagreement, find_disagreeme
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
 from requorum.diagnosis.preflight.stopped import check_running, is_to_start
-from requorum.diagnosis.restore.records import find_restored_cluster
+from requorum.diagnosis.restores import find_restored_cluster
 from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
 from requorum.diagnosis.verdict.lineage import (
     JoinRollback,

@@ -1,1 +1,1 @@
-"""Take, fetch, verify and remove backups."""
+"""Fetch and verify the backups that a recovery makes."""

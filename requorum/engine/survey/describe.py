@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 
 from requorum.audit.journal.records import MemberState
 from requorum.audit.times import journal_time
-from requorum.diagnosis.restore.records import find_restored_cluster
+from requorum.diagnosis.restores import find_restored_cluster
 from requorum.diagnosis.verdict.lineage import removals
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost

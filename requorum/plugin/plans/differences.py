@@ -14,7 +14,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.plans.basis import FENCED, REJOINS, STALE
 from requorum.procedures.repair import REPAIR_ROLE
-from requorum.procedures.restore import RESTORED
+from requorum.procedures.restore.procedure import RESTORED
 
 _BEFORE_MARKER = "test_fence_stale_member["
 """The one step that changes a host before the marker is written. If it was interrupted, less of it is left to do."""

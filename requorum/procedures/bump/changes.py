@@ -15,7 +15,6 @@ from typing import cast
 
 from requorum.changes import sandbox, sandbox_queries
 from requorum.changes.base import Change, ChangeFailedError, Shell, quote
-from requorum.changes.restore import at_stage, finish_staging
 from requorum.changes.service import api_from_data
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
@@ -25,6 +24,7 @@ from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.marker import DatabaseBump
 from requorum.facts.restore import Stage
 from requorum.facts.state.database import read_database
+from requorum.procedures.restore.changes import at_stage, finish_staging
 from requorum.remote import Remote
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.watch import with_watch

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from requorum.changes import Change
-from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import move_data_aside
-from requorum.operations.restore import separate_wal_dir
 from requorum.procedures.bump.changes import Force, StageBump
+from requorum.procedures.restore.changes import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
+from requorum.procedures.restore.operations import separate_wal_dir
 from requorum.runtimes.registry import runtime_of
 
 _SANDBOX = "/var/lib/requorum/bump-sandbox"

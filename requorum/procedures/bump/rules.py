@@ -12,7 +12,6 @@ from requorum.diagnosis.bump import (
     uses_kubernetes,
 )
 from requorum.diagnosis.preflight.capacity import check_room_for_bump
-from requorum.diagnosis.restore.versions import restore_tool_version
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.engine.run import Run
@@ -20,6 +19,7 @@ from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
 from requorum.facts.bump import bump_of, includes_bump, is_bumped, recorded_bumps, revision_of, v2_data_command
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
+from requorum.procedures.restore.versions import restore_tool_version
 from requorum.remote import Remote, harmless
 
 

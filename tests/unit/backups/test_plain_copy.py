@@ -18,17 +18,17 @@ from lab import wait
 from requorum import cli, invocation
 from requorum.backups import decryption, unpack
 from requorum.backups.encryption import parse_recipients
-from requorum.engine.backups.configuration import write_for_host
-from requorum.engine.snapshots import search
-from requorum.engine.snapshots.source import Outcome, SnapshotSource
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.inventory.problem import quoted
 from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.location import S3Url
+from requorum.procedures.restore.configuration import write_for_host
+from requorum.procedures.restore.snapshots import search
+from requorum.procedures.restore.snapshots.source import Outcome, SnapshotSource
 from requorum.remote.redact import redact
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
-from tests.unit.engine.backups.test_catalog import inventory
-from tests.unit.engine.snapshots.test_source import GOOD, TAKEN, WIDE, backup, flipped, write
+from tests.unit.procedures.backup.test_catalog import inventory
+from tests.unit.procedures.restore.test_source import GOOD, TAKEN, WIDE, backup, flipped, write
 
 STORED = "snapshot.db.zst.age"
 

@@ -20,7 +20,7 @@ from requorum.backups.stores.s3_client import QUICK, S3Client
 from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.inventory import InventoryError, load
 from requorum.parsing.location import S3Url
-from tests.unit.engine.backups.test_catalog import inventory
+from tests.unit.procedures.backup.test_catalog import inventory
 
 URL = S3Url("bucket", "etcd")
 SECRET = "hunter2"

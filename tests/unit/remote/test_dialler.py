@@ -17,12 +17,12 @@ import pytest
 from requorum.audit.journal.records import Mode
 from requorum.decisions import Decisions
 from requorum.engine.run import Run
-from requorum.engine.snapshots.source import SnapshotSource
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.surveyor import Surveyor, as_unreachable
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory.decisions import with_decisions
 from requorum.procedures import inspection
+from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import Remote, UnreachableError
 from requorum.remote.dialler import Dialler
 from requorum.remote.endpoint import resolve

@@ -11,9 +11,9 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.engine.snapshots.source import SnapshotSource
-from requorum.engine.snapshots.trial import Upload
 from requorum.etcd.snapshot import Snapshot
+from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.procedures.restore.snapshots.trial import Upload
 from requorum.remote import CommandEnded, Remote
 from tests.unit.facts.samples import Sample
 

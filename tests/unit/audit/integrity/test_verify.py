@@ -23,7 +23,7 @@ from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import Noted
 from requorum.audit.report.render import write_all
 from requorum.backups.format import Manifest, SavedFile
-from requorum.engine.backups.verification import verify_snapshot
+from requorum.procedures.backup.verification import verify_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
 from tests.unit.facts.samples import Sample

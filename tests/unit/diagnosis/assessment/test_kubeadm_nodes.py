@@ -31,8 +31,8 @@ from tests.unit.builders import (
 )
 from tests.unit.diagnosis.assessment.test_other_cluster import REFUSAL, bootstrap, new, serving
 from tests.unit.diagnosis.messages import advice, codes, proof
-from tests.unit.diagnosis.restore.test_restore import SNAPSHOT
 from tests.unit.pods import pod_unit
+from tests.unit.procedures.restore.test_rules import SNAPSHOT
 
 GROWN = (*bootstrap([0]), *(ConfChange(20 * n, "add", node(n), f"m{n}", (peer(n),), term=2) for n in (1, 2)))
 

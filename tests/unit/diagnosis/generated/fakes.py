@@ -19,8 +19,6 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.replay.replayer import Replayer
-from requorum.engine.snapshots import search
 from requorum.engine.survey import histories, surveyor, usage
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db
@@ -39,6 +37,8 @@ from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.inventory import Inventory
 from requorum.platforms.patroni import fixture as patroni
 from requorum.problems import Problem
+from requorum.procedures.restore.salvage.replayer import Replayer
+from requorum.procedures.restore.snapshots import search
 from requorum.remote import Remote
 from requorum.remote.result import Result
 from tests.unit import builders

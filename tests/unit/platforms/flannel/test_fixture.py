@@ -28,8 +28,8 @@ from tests.unit.builders import (
     unreachable,
     with_advisor,
 )
-from tests.unit.diagnosis.restore.test_restore import ALL, RECOVERY, marker_of
 from tests.unit.platforms.flannel.test_operations import MINE, OTHER, conf, on, text
+from tests.unit.procedures.restore.test_rules import ALL, RECOVERY, marker_of
 
 
 class Unchanging(ClientHost):

@@ -29,7 +29,7 @@ from requorum.plugin.output.survey import describe_survey
 from requorum.plugin.plans.basis import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
 from requorum.procedures import inspection
-from requorum.procedures.restore import RestoreProcedure
+from requorum.procedures.restore.procedure import RestoreProcedure
 from requorum.request import Request
 from tests.unit.builders import THREE, emptied, healthy, inventory, members, name, survey, unreachable
 

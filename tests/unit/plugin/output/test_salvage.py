@@ -9,8 +9,6 @@ import pytest
 
 from requorum import invocation
 from requorum.decisions import Decisions
-from requorum.diagnosis.restore.rules import check_before_replay
-from requorum.diagnosis.restore.salvage import describe_repeat, may_have_data_elsewhere, needs_salvage
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.diagnosis.verdict.members import classify
 from requorum.etcd.snapshot import RESCUE, Replayed
@@ -21,6 +19,8 @@ from requorum.inventory.decisions import with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
 from requorum.procedures.registry import Procedures
+from requorum.procedures.restore.rules import check_before_replay
+from requorum.procedures.restore.salvage.rules import describe_repeat, may_have_data_elsewhere, needs_salvage
 from requorum.rescued import Rescued
 from tests.unit.builders import emptied, inventory, name, stopped, survey, unreachable
 from tests.unit.plugin.output.test_restore import EMPTIED, HEALTHY, restoring

@@ -13,7 +13,6 @@ from requorum import operations
 from requorum.diagnosis.assessment.histories import are_contradictory
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.preflight.hosts import check_host
-from requorum.diagnosis.restore.preflight import _highest_revision
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -25,6 +24,7 @@ from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of, parse
 from requorum.inventory import Inventory
 from requorum.plugin.output import confirm
 from requorum.procedures.bump.rules import add_forced_bump
+from requorum.procedures.restore.preflight import _highest_revision
 from tests.unit.builders import (
     STOPPED,
     THREE,

@@ -1,1 +1,0 @@
-"""Decide whether a snapshot may be restored, and recognize an earlier restore."""

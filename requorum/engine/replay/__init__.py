@@ -1,1 +1,0 @@
-"""Fetch the files of a salvage from the hosts, and let a host's etcd replay them."""

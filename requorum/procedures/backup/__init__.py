@@ -1,0 +1,1 @@
+"""`requorum backup` and `requorum verify`. The backups that a recovery makes are in `engine.backups`."""

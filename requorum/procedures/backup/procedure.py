@@ -1,0 +1,289 @@
+"""Take a backup of a working cluster: what `requorum backup` does.
+
+It uses the survey and the changes of a recovery, but only reads from etcd, and writes only to a temporary directory on each
+host. So it needs no confirmation, marker or host lock.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path, PurePosixPath
+from shlex import quote
+
+from requorum.audit.journal.file import Journal
+from requorum.audit.text import size
+from requorum.backups import format as backup_dir
+from requorum.backups.catalog import Pruned, open_backups, prune
+from requorum.backups.format import Backup, Manifest, SavedFile
+from requorum.backups.staging import Staging
+from requorum.backups.stores.base import StoreError
+from requorum.changes import Change
+from requorum.changes.backup import SaveSnapshot
+from requorum.changes.executor import ChangeStoppedError, Executor
+from requorum.diagnosis.preflight import authentication
+from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.host import HostFacts
+from requorum.facts.shell import CTL
+from requorum.facts.state.api import denial_in
+from requorum.facts.state.v2_api import CTL2
+from requorum.inventory import Inventory
+from requorum.operations import backup as operations
+from requorum.parsing.backup_names import SNAPSHOT, SUMS
+from requorum.parsing.location import Location
+from requorum.problems import Problem
+from requorum.procedures.backup import rules as backup_source
+from requorum.procedures.backup.hosts import open_remotes, survey_hosts, workspace
+from requorum.procedures.backup.lineage import find_bumps, find_predecessors
+from requorum.procedures.backup.verification import read_saved_snapshot, verify_v2
+from requorum.remote import Remote, RemoteError, Result, harmless
+from requorum.remote.channel import Sink
+from requorum.remote.watch import STALL_SECONDS, watch_read
+
+_LOCAL_RESERVE = 16 << 20
+"""The bytes allowed on the control node for the configuration archives."""
+
+
+class NoBackupError(Exception):
+    """No backup was made. `is_refusal` is true if none was attempted."""
+
+    def __init__(self, problems: Sequence[Problem], *, is_refusal: bool) -> None:
+        super().__init__("\n".join(map(str, problems)))
+        self.problems, self.is_refusal = problems, is_refusal
+
+
+@dataclass
+class Outcome:
+    """A verified backup, and what the operator should know about it."""
+
+    backup: Backup
+    warnings: list[str]
+    failures: list[str]
+    """What should have worked and did not. Older backups are then left alone."""
+    pruned: Pruned = field(default_factory=Pruned)
+
+
+def take_backup(
+    inventory: Inventory, location: Location, keep: int | None, recipients: tuple[str, ...] = ()
+) -> Outcome:
+    """Add a verified backup to a store, encrypted if there are `recipients`, and then remove all but the newest `keep`.
+
+    Raises NoBackupError, LockedError, and OSError, JournalError or LocalDiskFullError if a file cannot be written.
+    """
+    store = open_backups(location, inventory.cluster)
+    with store.locked():
+        unread: dict[str, StoreError] = {}
+        earlier = store.backups(unread=unread)
+        with store.begin() as new, closing(Staging(new, recipients)) as staging, ExitStack() as cleanup:
+            job = _Job(inventory, staging, cleanup)
+            outcome = Outcome(staging.publish(job.run(new.taken_at, earlier)), job.warnings, job.failures)
+        revision = outcome.backup.manifest.revision
+        is_restored = bool(earlier) and earlier[0].manifest.cluster_id in outcome.backup.manifest.predecessors
+        if earlier and not is_restored and (before := earlier[0].manifest.revision) > revision:
+            outcome.warnings.append(
+                f"The revision has gone back from {before} to {revision} since the last backup. "
+                "Unless the cluster was restored, it has lost data."
+            )
+        if keep is not None and not outcome.failures:
+            try:
+                outcome.pruned = prune(store, outcome.backup, keep, unread)
+                outcome.warnings += outcome.pruned.warnings
+            except OSError as error:
+                reason = f"{error.filename}: {error.strerror}. {getattr(error, 'advice', '')}"
+                outcome.failures.append(f"An older backup could not be removed: {reason.strip()}")
+    if unread:
+        newest = unread[max(unread)]
+        others = f" It is the newest of {len(unread)} unreadable manifests." if len(unread) > 1 else ""
+        outcome.warnings.append(
+            f"{newest.filename} cannot be read: {newest.strerror}.{others} "
+            "Until that backup is readable or deleted, `--keep` removes neither it nor any older one."
+        )
+    return outcome
+
+
+class _Job:
+    """Fills the directory of one backup."""
+
+    def __init__(self, inventory: Inventory, staging: Staging, cleanup: ExitStack) -> None:
+        self._inventory, self._staging, self._part, self._cleanup = inventory, staging, staging.directory, cleanup
+        # Connections close before the pool is joined, so that an interrupt does not wait for the hosts.
+        self._pool = cleanup.enter_context(ThreadPoolExecutor(max_workers=len(inventory.etcd.hosts)))
+        self._remotes = open_remotes(inventory, cleanup)
+        self._workspaces: dict[str, PurePosixPath] = {}
+        self._missing: dict[str, str] = {}
+        self._hashed: dict[str, SavedFile] = {}
+        self.warnings: list[str] = []
+        self.failures: list[str] = []
+
+    def run(self, now: datetime, earlier: Sequence[Backup]) -> Manifest:
+        """Survey, save and verify. Return the manifest. Raises NoBackupError."""
+        reached, errors = survey_hosts(self._inventory, self._remotes, self._pool)
+        self._missing |= {error.host: error.found for error in errors}
+        if problems := backup_source.objections(self._inventory, reached, self._missing):
+            raise NoBackupError(problems, is_refusal=True)
+        self.warnings += [f"{name} could not be surveyed, so its configuration is not in the backup: {why}"
+                          for name, why in self._missing.items()]  # fmt: skip
+        self.warnings += backup_source.describe_absent_members(reached, self._missing)
+        voters = backup_source.healthy_voters(reached)
+        with_v2 = self._may_have_v2_data(voters)
+        sources = self._with_space(voters, with_v2)
+        list(self._pool.map(self._save_configuration, reached))
+        source, snapshot = self._save_snapshot(sources)
+        v2_keys, v2_error = self._save_v2(source) if with_v2 else (0 if source.enables_v2 else None, "")
+        if has_alarm(source, CORRUPT):
+            self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
+        status = source.api.status
+        cluster_id = f"{status.cluster_id:x}" if status else ""
+        restores = [facts.restored_by for facts in reached if facts.restored_by]
+        return Manifest(
+            cluster=self._inventory.cluster,
+            cluster_id=cluster_id,
+            taken_at=now,
+            host=source.name,
+            etcd_version=status.version if status else "",
+            revision=snapshot.revision,
+            keys=snapshot.key_count,
+            files={
+                path.name: self._hashed.get(path.name) or SavedFile.of(path) for path in sorted(self._part.iterdir())
+            },
+            missing=dict(sorted(self._missing.items())),
+            v2_keys=v2_keys,
+            v2_error=v2_error,
+            predecessors=find_predecessors(cluster_id, self._part / SNAPSHOT, restores, earlier),
+            bumps=find_bumps(restores, earlier),
+            consistent_index=snapshot.consistent_index,
+            member_ids=tuple(f"{one:x}" for one in sorted(snapshot.member_ids)),
+        )
+
+    def _may_have_v2_data(self, voters: Sequence[HostFacts]) -> bool:
+        """Return False if no member enables the v2 API, or one lists no key. The sandboxes are then not needed."""
+        enabled = [facts for facts in voters if facts.enables_v2]
+        for facts in (one for one in enabled if one.v2.served):
+            try:
+                listing = self._remotes[facts.name].run(f"{CTL}{CTL2}ctl2 ls /", seconds=90)
+            except RemoteError:
+                continue
+            return listing.exit != 0 or bool(listing.stdout.strip())
+        return bool(enabled)
+
+    def _with_space(self, voters: Sequence[HostFacts], with_v2: bool) -> list[HostFacts]:
+        """Return the members that can write the backup, in order of preference. Raises NoBackupError."""
+        problems = {f.name: backup_source.check_host_space(f, self._inventory, with_v2=with_v2) for f in voters}
+        sources = sorted((f for f in voters if not problems[f.name]), key=lambda f: with_v2 and not f.enables_v2)
+        if not sources:
+            raise NoBackupError([one for found in problems.values() for one in found], is_refusal=True)
+        needed = max(map(database_bytes, sources)) * (2 if with_v2 else 1) + _LOCAL_RESERVE
+        if (free := shutil.disk_usage(self._part).free) < needed:
+            summary = f"{self._part.parent} on the control node has {size(free)} free. The backup needs {size(needed)}."
+            remedy = (
+                "The files are verified there before they are stored. Free space, or set TMPDIR to a larger disk."
+                if self._staging.is_temporary
+                else "Free space there, or choose another directory with --to. `--keep` removes backups only afterwards."
+            )
+            raise NoBackupError([Problem("backup-no-space", "", summary, remedy)], is_refusal=True)
+        return sources
+
+    def _paths(self, host: str) -> operations.BackupPaths:
+        """Return the locations in a host's workspace, which is created on first use. Raises RemoteError."""
+        if host not in self._workspaces:
+            opened = workspace(self._remotes[host], self._inventory.backup.directory)
+            self._workspaces[host] = self._cleanup.enter_context(opened)
+        return operations.BackupPaths(self._workspaces[host], "backup", self._part)
+
+    def _apply(self, changes: Iterable[Change]) -> None:
+        shells = {name: UnlockedShell(remote) for name, remote in self._remotes.items()}
+        journal = Journal(self._part / backup_dir.JOURNAL)
+        Executor(shells, journal, "backup", model=None, alive=lambda: True).apply(changes)
+
+    def _discard(self, name: str) -> None:
+        for path in (self._part / name, self._part / f"{name}{backup_dir.PARTIAL}"):
+            path.unlink(missing_ok=True)
+
+    def _save_configuration(self, facts: HostFacts) -> None:
+        auth, files = self._inventory.etcd.auth, facts.advisor.definition_files(facts)
+        login = (str(auth.cert), str(auth.key)) if auth and auth.cert else ()
+        try:
+            self._apply(operations.back_up_configuration(facts, self._paths(facts.name), (*files, *login)))
+        except (ChangeStoppedError, RemoteError) as error:
+            self._discard(backup_dir.config_archive(facts.name))
+            self._missing[facts.name] = error.found
+            # A member may be down because its disk has failed. That must not stop `--keep` from freeing space.
+            messages = self.failures if facts.api.is_healthy else self.warnings
+            messages.append(f"The configuration of {facts.name} could not be saved: {_explain(error)}")
+
+    def _save_snapshot(self, sources: Sequence[HostFacts]) -> tuple[HostFacts, Snapshot]:
+        """Return the first member whose snapshot is verified, and that snapshot. Raises NoBackupError."""
+        problems: list[Problem] = []
+        for facts in sources:
+            try:
+                snapshot = self._fetch_snapshot(facts)
+            except (ChangeStoppedError, RemoteError, DataError) as error:
+                self._discard(SNAPSHOT)
+                if denial := denial_in(str(error)):
+                    problems.append(authentication.denial(facts, self._inventory.etcd.auth, denial))
+                else:
+                    summary = f"Its snapshot failed: {_explain(error)}"
+                    problems.append(
+                        Problem("backup-failed", facts.name, summary, "Check its disk and etcd's service log.")
+                    )
+                continue
+            self.warnings += [problem.headline for problem in problems]
+            return facts, snapshot
+        raise NoBackupError(problems, is_refusal=False)
+
+    def _fetch_snapshot(self, facts: HostFacts) -> Snapshot:
+        remote, local = self._remotes[facts.name], self._part / SNAPSHOT
+        directory = self._paths(facts.name).snapshot("before", facts)  # where `back_up_v2` expects it
+        expected = database_bytes(facts)
+        self._apply([SaveSnapshot(facts.name, str(directory), size=expected)])
+        listed = remote.run(harmless(f"cat {quote(str(directory / SUMS))}")).stdout.partition(" ")[0]
+        script = watch_read("Fetch the snapshot", expected, f"cat {quote(str(directory))}/snapshot.db")
+        if remote.fetch(script, local, seconds=STALL_SECONDS, size=expected) != listed:
+            raise DataError("the fetched file does not have the SHA-256 that the host computed")
+        with self._staging.storing(local.name):
+            snapshot, status = read_saved_snapshot(local), facts.api.status
+            if status and snapshot.revision < status.revision:
+                raise DataError(f"it is at revision {snapshot.revision}, but the member had reported {status.revision}")
+        self._hashed[local.name] = SavedFile(local.stat().st_size, listed)
+        return snapshot
+
+    def _save_v2(self, facts: HostFacts) -> tuple[int | None, str]:
+        """Return the number of v2 keys, or why they could not be saved. The snapshot is worth having without them."""
+        fetched = f"{facts.name}-{backup_dir.V2_ARCHIVE}"
+        try:
+            if not facts.enables_v2:
+                raise DataError("its member does not enable the v2 API, and those that do could not write the backup")
+            self._apply(operations.back_up_v2(facts, self._paths(facts.name), running=True))
+            count, notes = verify_v2(self._part / fetched)
+        except (ChangeStoppedError, RemoteError, DataError) as error:
+            self._discard(fetched)
+            self.failures.append(f"The v2 data could not be saved on {facts.name}: {_explain(error)}")
+            return None, _explain(error)
+        (self._part / fetched).rename(self._part / backup_dir.V2_ARCHIVE)
+        self.warnings += notes
+        return count, ""
+
+
+def _explain(error: Exception) -> str:
+    return f"{error.found}\n{error.advice}" if isinstance(error, RemoteError) else str(error)
+
+
+@dataclass(frozen=True)
+class UnlockedShell:
+    """Runs changes without the host lock. They write only to the workspace, and must never make a recovery wait."""
+
+    remote: Remote
+
+    def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
+        """Run a script. Raises RemoteError."""
+        return self.remote.run(script, seconds=seconds)
+
+    def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
+        """Pass a script's output to a sink. Raises RemoteError and the sink's errors."""
+        self.remote.stream(script, open_sink, seconds=seconds, size=size, to=to)

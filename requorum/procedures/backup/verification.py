@@ -1,0 +1,258 @@
+"""Verify a backup of `requorum backup`: its new files, and later the stored ones against its manifest."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shlex
+import tarfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+
+from requorum import invocation
+from requorum.audit.integrity.verify import Status
+from requorum.backups.catalog import open_backup
+from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
+from requorum.backups.plain_copy import copy_from_backup
+from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
+from requorum.backups.stores.base import StoreError
+from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage import v2_keys
+from requorum.etcd.storage.errors import DataError
+from requorum.inventory import Inventory
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.parsing.location import Location
+from requorum.problems import Problem
+from requorum.procedures.backup.trial import try_restore
+from requorum.remote import LocalDiskFullError, temp_directory
+from requorum.salvage.inputs import open_inputs
+
+Row = tuple[str, str]
+"""A label and a text."""
+
+_DAMAGE_CODES = ("snapshot-damaged", "snapshot-rejected")
+_OTHER_HASH = "does not have the SHA-256 that the manifest lists."
+_NOT_RESTORED = "The files match the manifest, but the restore test did not pass. The cluster was not changed."
+_HEADLINES = {
+    Status.INTACT: "Every file of the backup {directory} is as its manifest records it.",
+    Status.DAMAGED: "The backup {directory} is damaged. Use another copy of it, or take a new backup.",
+    Status.UNUSABLE: "{directory} could not be checked completely.",
+}
+_FILE_HEADLINES = {
+    Status.INTACT: "The snapshot {path} matches its checksum, and every record is readable.",
+    Status.DAMAGED: "The snapshot {path} is damaged. Do not restore it.",
+    Status.UNSEALED: "Every record of {path} is readable, but it has no checksum to verify.",
+    Status.UNUSABLE: "{path} could not be checked completely.",
+}
+
+
+def verify_snapshot(path: Path) -> tuple[int, int]:
+    """Verify a snapshot as a restore will, and return its revision and key count. Raises DataError."""
+    snapshot = read_saved_snapshot(path)
+    return snapshot.revision, snapshot.key_count
+
+
+def read_saved_snapshot(path: Path) -> Snapshot:
+    """Verify and describe the output of `etcdctl snapshot save`. Raises DataError."""
+    try:
+        snapshot = read_file(path, path.name)
+    except SnapshotError as error:
+        raise DataError(error.problem.summary) from None
+    if not snapshot.has_checksum:
+        raise DataError("it does not end with etcd's checksum")
+    return snapshot
+
+
+def verify_v2(archive: Path) -> tuple[int, list[str]]:
+    """Compare the saved v2 keys with those that the member served. Return their number and notes. Raises DataError."""
+    texts: dict[str, str] = {}
+    with tarfile.open(archive, "r:gz") as tar:
+        for entry in tar:
+            name = str(PurePosixPath(entry.name))
+            if name in (LIVE_COPY, BEFORE, AFTER, BACKUP, UNUSABLE) and (stream := tar.extractfile(entry)):
+                texts[name] = stream.read().decode(errors="replace")
+    unusable = texts.pop(UNUSABLE, "").strip()
+    try:
+        lists = {name: v2_keys.parse(text) for name, text in texts.items()}
+    except ValueError as error:
+        raise DataError(str(error)) from None
+    saved = lists.get(LIVE_COPY) or lists.get(AFTER)
+    if saved is None:
+        raise DataError("the archive has no list of keys")
+    if {LIVE_COPY, BEFORE, AFTER} <= lists.keys() and (
+        differences := v2_keys.diff_with_running(saved, lists[BEFORE], lists[AFTER])
+    ):
+        listed = "; ".join(v2_keys.first_differences(differences))
+        raise DataError(f"the member's disk differs from what it serves: {listed}")
+    if BACKUP in lists and not v2_keys.diff_values(lists[BACKUP].values, saved.values):
+        return len(saved.nodes), []
+    reason = unusable.partition("\n")[0] or "`etcdctl backup` gave no correct copy"
+    return len(saved.nodes), [f"The v2 data is saved only as a list of keys and values: {reason}"]
+
+
+def verify_backup(
+    location: Location, identities: Sequence[Path] = (), inventory: Inventory | None = None
+) -> tuple[Status, list[Row]]:
+    """Return the result, and the rows that describe it. With an inventory, a restore is tested on one of its hosts."""
+    rows: list[Row] = []
+    try:
+        backup = open_backup(location)
+        rows += _contents(backup)
+        with ExitStack() as cleanup:
+            rows += _Verifier(backup, identities, cleanup).rows(inventory)
+    except BackupError as error:
+        rows.append(("mismatch" if isinstance(error, DamagedManifestError) else "error", str(error)))
+        rows += [("next", error.__cause__.advice)] if isinstance(error.__cause__, StoreError) else []
+    except OSError as error:
+        rows += _unreadable(location, error)
+    except LocalDiskFullError as error:
+        rows += [("error", f"A temporary file cannot be written: {error.found}."), ("next", error.advice)]
+    status = _status_of(rows)
+    return status, [*dict.fromkeys(rows), (status.name, _HEADLINES[status].format(directory=location))]
+
+
+def verify_file(path: Path, identities: Sequence[Path], inventory: Inventory | None) -> tuple[Status, list[Row]]:
+    """Verify a snapshot file, which may be packed or encrypted. The result is like that of `verify_backup`."""
+    inspect = ("next", invocation.subcommand(f"inspect {shlex.quote(str(path))}"))
+    try:
+        with open_inputs([path], identities) as (one, *others):
+            if others or one.database is None:
+                return Status.UNUSABLE, [inspect, (Status.UNUSABLE.name, f"{path} is not a single snapshot.")]
+            try:
+                snapshot = read_file(one.database, str(path))
+            except SnapshotError as error:  # `open_inputs` has recognized it as a database
+                is_headless = error.problem.code == "snapshot-not-a-database"
+                raise (damaged(str(path), "its first pages are unreadable") if is_headless else error) from None
+            finally:
+                one.require_unchanged()
+            rows = [("snapshot", _describe_data(snapshot.revision, snapshot.key_count, snapshot.etcd_version))]
+            rows += [("note", note) for note in snapshot.notes]
+            if inventory:
+                problems, result = try_restore(inventory, snapshot)
+                rows += (
+                    [("restored", result)]
+                    if result
+                    else [*_describe(problems), ("error", "The restore test did not pass.")]
+                )
+    except SnapshotError as error:
+        rows = _describe([error.problem])
+    status = _status_of(rows)
+    if status is Status.INTACT and not snapshot.has_checksum:
+        status, rows = Status.UNSEALED, [*rows, inspect]
+    return status, [*rows, (status.name, _FILE_HEADLINES[status].format(path=path))]
+
+
+def _status_of(rows: list[Row]) -> Status:
+    labels = {label for label, _ in rows}
+    return Status.DAMAGED if "mismatch" in labels else Status.UNUSABLE if "error" in labels else Status.INTACT
+
+
+def _describe_data(revision: int, keys: int, version: str) -> str:
+    return f"revision {revision}, {keys} key{'' if keys == 1 else 's'}" + (f", etcd {version}" if version else "")
+
+
+def _unreadable(location: Location, error: OSError) -> list[Row]:
+    advice = error.advice if isinstance(error, StoreError) else "Run the command as the user who took the backup."
+    return [("error", f"{location} cannot be read: {error.strerror}."), ("next", advice)]
+
+
+def _describe(problems: Sequence[Problem]) -> list[Row]:
+    label = "mismatch" if all(one.code in _DAMAGE_CODES for one in problems) else "error"
+    found = [
+        (
+            label,
+            f"{one.host}: {one.summary}" if one.host else one.summary,
+        )
+        for one in problems
+    ]
+    return [*found, *(("next", one.remedy) for one in problems)]
+
+
+@dataclass
+class _Verifier:
+    backup: Backup
+    identities: Sequence[Path]
+    cleanup: ExitStack
+    snapshot: Snapshot | None = None
+
+    def rows(self, inventory: Inventory | None) -> list[Row]:
+        manifest = self.backup.manifest
+        if manifest.is_encrypted and not self.identities and not inventory:
+            return [row for name in manifest.files for row in self._stored_faults(name)] or [
+                ("proves", "The encrypted files are undamaged."),
+                ("but not", "That your key decrypts them, or who wrote them. To test the key, add --identity FILE."),
+            ]
+        faults: list[Row] = []
+        for name in manifest.contents:
+            try:
+                faults += self._plain_faults(name)
+            except SnapshotError as error:  # A damaged header looks like a wrong key, so the hash decides.
+                return faults + (self._stored_faults(manifest.stored_name(name)) or _describe([error.problem]))
+        if faults:
+            return faults
+        rows = [
+            ("proves", "The files are undamaged, and every record of the snapshot is readable."),
+            ("but not", "Who wrote the files. A backup is not signed."),
+        ]
+        if inventory and self.snapshot:
+            problems, result = try_restore(inventory, self.snapshot)
+            return [("restored", result), *rows] if result else [*_describe(problems), ("error", _NOT_RESTORED)]
+        return rows
+
+    def _stored_faults(self, name: str) -> list[Row]:
+        backup, path = self.backup, self.backup.location / name
+        try:
+            if isinstance(path, Path) and not os.path.isfile(path):  # Opening a pipe would block.
+                return [("mismatch", f"{path} is missing.")]
+            if backup.folder.size(name) != backup.manifest.files[name].size:
+                return [("mismatch", text) for text in backup.damage(name, hashes=False)]
+            with backup.open(name) as stream:
+                is_intact = sha256_of(stream) == backup.manifest.files[name].sha256
+        except OSError as error:
+            return [("mismatch", f"{path} is missing.")] if error.errno == errno.ENOENT else _unreadable(path, error)
+        return [] if is_intact else [("mismatch", f"{path} {_OTHER_HASH}")]
+
+    @cached_property
+    def _temporary(self) -> Path:
+        return self.cleanup.enter_context(temp_directory())
+
+    def _plain_faults(self, name: str) -> list[Row]:
+        """Check a file's content, with at most one download. Raises SnapshotError."""
+        backup, manifest = self.backup, self.backup.manifest
+        stored = manifest.stored_name(name)
+        if backup.is_local and (faults := self._stored_faults(stored)):
+            return faults
+        if backup.is_local and not manifest.is_encrypted:
+            path = backup.directory / name
+        else:
+            path = self._temporary / (SNAPSHOT if name == SNAPSHOT else "other")
+            copy_from_backup(backup, name, path, self.identities)
+            if SavedFile.of(path) != manifest.contents[name]:
+                return [("mismatch", f"The content of {backup.location / stored} {_OTHER_HASH}")]
+        return self._snapshot_faults(path) if name == SNAPSHOT else []
+
+    def _snapshot_faults(self, path: Path) -> list[Row]:
+        try:
+            self.snapshot = read_saved_snapshot(path)
+        except DataError as error:
+            return [("mismatch", f"The snapshot cannot be restored: {error}")]
+        revision, keys = self.snapshot.revision, self.snapshot.key_count
+        if (revision, keys) == (self.backup.manifest.revision, self.backup.manifest.keys):
+            return []
+        return [("mismatch", f"The snapshot has revision {revision} and {keys} keys, which differs from the manifest.")]
+
+
+def _contents(backup: Backup) -> Iterator[Row]:
+    manifest = backup.manifest
+    yield "backup", f"{manifest.cluster}, taken from {manifest.host} at {manifest.taken_at:%Y-%m-%dT%H:%M:%SZ}"
+    yield "snapshot", _describe_data(manifest.revision, manifest.keys, manifest.etcd_version)
+    for host in manifest.missing:
+        yield "note", f"The configuration of {host} was not saved in this backup."
+    if manifest.v2_error:
+        yield "note", f"The v2 data was not saved in this backup: {manifest.v2_error}"
+    for name in sorted(set(backup.folder.names()) - {MANIFEST, *manifest.files}):
+        yield "note", f"{name} is not part of the backup and was not checked."

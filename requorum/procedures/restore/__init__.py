@@ -1,0 +1,1 @@
+"""The restore: start a new cluster from a snapshot."""

@@ -1,0 +1,120 @@
+"""Check that a host can become an initial member of a restored cluster, and decide on the revision bump."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from requorum.diagnosis.preflight.capacity import check_room_for_snapshot
+from requorum.diagnosis.preflight.hosts import check_joinable
+from requorum.diagnosis.preflight.requirements import check_user_access
+from requorum.etcd.bump import Bump, Reason, decide_bump
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import Restore
+from requorum.facts.restore import Stage, stage_of
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+from requorum.procedures.restore.rules import describe_losses
+from requorum.procedures.restore.versions import restore_tool_version
+
+
+def check_restorable(
+    facts: HostFacts,
+    members: Sequence[HostFacts],
+    coordinator: HostFacts,
+    snapshot: Snapshot,
+    certificate_problems: Sequence[Problem],
+    *,
+    made: Collection[str] = (),
+) -> list[Problem]:
+    """Return why a host cannot start from the snapshot together with the other members.
+
+    Args:
+        facts: The host.
+        members: All restored hosts, including this one.
+        coordinator: The member whose version, clock and CA the others must match.
+        snapshot: The snapshot.
+        certificate_problems: As for `check_joinable`.
+        made: As for `check_joinable`.
+    """
+    is_staged = facts.has_restored_data or stage_of(facts) not in (None, Stage.PARTIAL)
+    return [
+        *check_joinable(facts, coordinator, certificate_problems, made=made, is_alone=len(members) == 1),
+        *_check_distinct(facts, members, coordinator),
+        *_check_unchanged(facts),
+        *check_user_access(facts, creates_wal=False),
+        *check_room_for_snapshot(facts, snapshot.size, is_staged=is_staged),
+    ]
+
+
+def _check_distinct(facts: HostFacts, members: Sequence[HostFacts], coordinator: HostFacts) -> list[Problem]:
+    """Find settings that were copied from another host. `check_joinable` compares the name with the coordinator's."""
+    conf, problems = facts.conf, []
+    for other in (one for one in members if one.name != facts.name):
+        if conf.name == other.conf.name and coordinator.name not in (facts.name, other.name):
+            summary = f"{conf.spell('name')} is {conf.name}, the same as on {other.name}."
+            problems.append(
+                Problem("member-name-duplicate", facts.name, summary, f"Set a unique {conf.locate('name')}.")
+            )
+        if shared := sorted(set(conf.peer_urls) & set(other.conf.peer_urls)):
+            summary = f"It advertises the peer URL {shared[0]}, as does {other.name}."
+            remedy = f"Set {conf.locate('initial-advertise-peer-urls')} to this host's own address."
+            problems.append(Problem("peer-url-duplicate", facts.name, summary, remedy))
+    return problems
+
+
+def _check_unchanged(facts: HostFacts) -> list[Problem]:
+    """Find a host whose name or peer URLs are no longer those in the member list of the unfinished restore."""
+    if facts.restore is None or facts.name not in facts.restore.hosts:
+        return []
+    fixed, conf = facts.restore.member_on(facts.name), facts.conf
+    if (fixed.name, set(fixed.peer_urls)) == (conf.name, set(conf.peer_urls)):
+        return []
+    summary = (
+        f"The restore was begun with member {fixed.name} at {', '.join(fixed.peer_urls)}, "
+        f"but the settings now have {conf.name} at {', '.join(conf.peer_urls)}."
+    )
+    remedy = "Change the settings back. If the restored cluster has not started, you can also abort and restore again."
+    return [Problem("restore-member-changed", facts.name, summary, remedy)]
+
+
+def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> Bump:
+    """Return the bump of a restore. One that has begun keeps its amount, whatever the inventory says now."""
+    decided = decide_bump(
+        inventory.etcd.bump_revision,
+        is_kubernetes=snapshot.is_kubernetes,
+        tools={facts.name: restore_tool_version(facts) for facts in reached if facts.name in restore.hosts},
+        behind=max(snapshot.highest_revision, *map(_highest_revision, reached)) - snapshot.revision,
+    )
+    if not decided.amount and _keeps_every_write(reached, restore, snapshot):
+        decided = replace(decided, reason=Reason.NOTHING_LOST, explanation="No client can have seen a higher one.")
+    if not restore.token:
+        return decided
+    if restore.bump:
+        return Bump(restore.bump, is_kubernetes=snapshot.is_kubernetes)
+    if decided.amount:
+        return Bump(0, Reason.DISABLED, "The restore was begun without a bump.", snapshot.is_kubernetes)
+    return replace(decided, problems=())
+
+
+def _keeps_every_write(reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> bool:
+    """Return whether a replay has every acknowledged write. Once the old data is moved aside, only the markers tell."""
+    if snapshot.replayed is None or snapshot.replayed.losses:
+        return False
+    if restore.token:
+        if not all(facts.marker.lossless for facts in reached if facts.marker):
+            return False
+        reached = [facts for facts in reached if facts.cluster_id != restore.cluster_id]
+    return not any(describe_losses(facts, snapshot, is_declared_lost=False) for facts in reached)
+
+
+def _highest_revision(facts: HostFacts) -> int:
+    """Return the highest revision that a host shows its cluster to have had. The record of a bump outlasts the data."""
+    earlier = (facts.restored_by.restore, facts.restored_by.database_bump) if facts.restored_by else ()
+    return max(
+        facts.api.status.revision if facts.api.status else 0,
+        (facts.data.revision or 0) if facts.data else 0,
+        facts.db_only_revision,
+        *(one.revision + one.bump for one in earlier if one),
+    )

@@ -1,0 +1,387 @@
+"""The restore: start a new cluster on every host from the snapshot that `--restore` names."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING, Any, cast
+
+from requorum.audit.journal.records import SnapshotGiven
+from requorum.audit.report.terms import RECOVERY, RESTORE
+from requorum.audit.text import size
+from requorum.audit.times import age, date_and_clock, journal_time
+from requorum.diagnosis.restores import without_markers
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.lineage import own_id
+from requorum.diagnosis.wording import lines
+from requorum.engine.run import Run
+from requorum.engine.survey.describe import has_restore_started
+from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
+from requorum.facts.marker import Restore
+from requorum.parsing.backup_names import MANIFEST
+from requorum.parsing.location import is_url
+from requorum.problems import Problem
+from requorum.procedures import consequences
+from requorum.procedures.base import Item, Procedure
+from requorum.procedures.restore.configuration import advise_unpacking
+from requorum.procedures.restore.facts import compare_hosts
+from requorum.procedures.restore.preflight import bump_for_restore
+from requorum.procedures.restore.snapshots.alternatives import DAMAGE_CODES, offer_alternative
+from requorum.procedures.restore.snapshots.found import describe_found, with_advice, without_call_for_snapshot
+from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, suggest_snapshots
+from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.procedures.restore.versions import check_versions
+from requorum.rescued import UNCERTAIN_KEYS
+
+if TYPE_CHECKING:
+    from requorum.procedures.restore.salvage.replayer import Replayer
+
+_SOURCE = "restore"
+_REPLAYER = "to-revision"
+RESTORED = "restored"
+"""The role of a restored host in plan.json."""
+
+
+class RestoreProcedure(Procedure):
+    """Once the restored cluster has started, the steps of a recovery finish the restore."""
+
+    terms = RESTORE
+    survivor = ""
+
+    @property
+    def _source(self) -> SnapshotSource | None:
+        return cast("SnapshotSource | None", self.run.resources.get(_SOURCE))
+
+    @property
+    def _restore(self) -> Restore | None:
+        """The restore that this run plans, carries out or rolls back; None if it is about no restore."""
+        run, found = self.run, self.run.diagnosis
+        if found is None or run.mode == "checks":
+            return None
+        if found.verdict is Verdict.RESTORE and not found.rollback:
+            return run.marker.restore or found.restore
+        if found.verdict is Verdict.LOST and not found.rollback:
+            return None
+        return next((marker.restore for marker in run.own_markers if marker.restore), None)
+
+    def prepare(self) -> None:
+        """Start reading the snapshot. It is read only once."""
+        run = self.run
+        if run.request.restore and self._source is None:
+            run.resources[_SOURCE] = SnapshotSource(
+                run.request.restore,
+                run.inventory.cluster,
+                run.remotes,
+                identities=run.inventory.backup.identities,
+            )
+
+    def advise_unconfigured(self, hosts: Collection[str]) -> str:
+        """Return how to take the files from the given backup. If none is given and no member is left, list the backups."""
+        run = self.run
+        if source := self._source:
+            if problems := source.result()[1]:
+                return lines(*map(str, problems))
+            return advise_unpacking(source.backup, run.inventory, hosts) if source.backup else ""
+        if run.reached or run.mode in ("checks", "abort"):
+            return ""
+        stored, failure = search_bucket(run.inventory)
+        backups = [one for one in (*search_backups(run.inventory, (), run.folder.parent), *stored) if one.cluster_id]
+        if not (backups or failure):
+            return ""
+        return lines(
+            "No reached host has etcd's configuration. Check the addresses, and `unit` in the inventory. "
+            "If the hosts were reinstalled, a restore shows how to take their configuration from a backup.",
+            failure,
+            describe_found(backups, ()) if backups else "",
+        )
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Give the verdict again if there is a snapshot."""
+        snapshot, problems = self._source.result() if self._source else (None, ())
+        if problems and problems[0].code == "snapshot-unreadable":
+            snapshot = self._fetch_upload()
+        return self._judge(snapshot) if snapshot else found.refused(problems, first=True)
+
+    @property
+    def _replayer(self) -> Replayer:
+        from requorum.procedures.restore.salvage.replayer import (
+            Replayer,  # an ordinary run must not pay for this import
+        )
+
+        return cast("Replayer", self.run.resources.setdefault(_REPLAYER, Replayer(self.run)))
+
+    def _fetch_upload(self) -> Snapshot | None:
+        """Return the hosts' copy if the unfinished restore is of the given URL, so that resuming does not need S3."""
+        given = self.run.request.restore.rstrip("/")
+        revision = self.run.request.to_revision
+        if not is_url(given):
+            return None
+        for restore in filter(None, (marker.restore for marker in self.run.own_markers)):
+            backup = restore.source.rpartition("/")[0]
+            if replayed := restore.replayed:
+                is_same = (given, revision) == (replayed.restore.rstrip("/"), replayed.to_revision)
+            else:
+                is_same = not revision and given in (restore.source, backup, f"{backup}/{MANIFEST}")
+            if is_same:
+                return self._replayer.fetch(restore)
+        return None
+
+    def _check_certificates_left(self) -> list[Problem]:
+        """Return a problem if only the backup still has certificates. With a CA on a host, a step issues new ones."""
+        hosts = self.run.reached
+        files = [file for facts in hosts.values() for file in facts.certificates.files]
+        if not files or any(file.there for file in files) or any(facts.ca.there for facts in hosts.values()):
+            return []
+        advice = self.advise_unconfigured(hosts)
+        return [Problem("ca-unavailable", "", "No host has etcd's certificates or its CA.", advice)] if advice else []
+
+    def _judge(self, snapshot: Snapshot) -> Diagnosis:
+        """Compare the hosts with the snapshot, and return the diagnosis with that knowledge."""
+        run = self.run
+        run.survey = compare_hosts(run.surveyor, run.survey, snapshot)
+        found = replace(diagnose(run.inventory, run.survey, snapshot), snapshot=snapshot)
+        restore = found.restore
+        if restore is None or restore.token:
+            return found
+        run.survey = without_markers(run.survey)
+        found = found.refused(self._check_certificates_left())
+        found = found.refused(check_versions(snapshot, [f for f in run.reached.values() if f.name in found.members]))
+        return found.refused(bump_for_restore(run.inventory, list(run.reached.values()), restore, snapshot).problems)
+
+    def conclude(self, found: Diagnosis) -> Diagnosis:
+        """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
+        run, restore = self.run, found.restore
+        if not run.request.restore and not found.rollback and restore is None:
+            remotes = [run.remotes[name] for name in run.reached]
+            return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
+        if restore is None or found.snapshot is None:
+            return self._with_alternative(found)
+        bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, found.snapshot)
+        if not run.own_markers:
+            restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
+        return replace(found, restore=restore, bump=bump)
+
+    def _with_alternative(self, found: Diagnosis) -> Diagnosis:
+        """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
+        run, problems = self.run, self._source.result()[1] if self._source else ()
+        damage = next((one for one in found.problems if one in problems and one.code in DAMAGE_CODES), None)
+        if damage is None or any(marker.restore for marker in run.own_markers):
+            return found
+        ids = set(filter(None, map(own_id, run.reached.values())))
+        remotes = {name: run.remotes[name] for name in run.reached}
+        given, revision = run.request.restore, run.request.to_revision
+        advice = offer_alternative(given, run.inventory, remotes, run.folder.parent, ids, revision)
+        return with_advice(without_call_for_snapshot(found), damage, advice)
+
+    def applies(self) -> bool:
+        """Return whether a restore begins or is unfinished."""
+        return self._restore is not None
+
+    def records(self) -> Iterator[SnapshotGiven]:
+        """Yield the snapshot. A run that lacks the file records what the marker says."""
+        restore, snapshot = self._restore, self.run.current_diagnosis.snapshot
+        if restore and (snapshot is None or snapshot.sha256 != restore.snapshot):
+            yield SnapshotGiven(
+                restore.source,
+                restore.snapshot,
+                restore.revision,
+                True,
+                restore.bump,
+                notes=_rescue_notes(restore.replayed),
+                **_replay_fields(restore.replayed),
+            )
+        elif snapshot is not None:
+            yield SnapshotGiven(
+                source=snapshot.label,
+                sha256=snapshot.sha256,
+                revision=snapshot.revision,
+                is_restore=restore is not None,
+                bump=restore.bump if restore else 0,
+                size=snapshot.size,
+                keys=snapshot.key_count,
+                has_checksum=snapshot.has_checksum,
+                taken_at=_as_text(snapshot.taken_at),
+                modified_at=_as_text(snapshot.modified_at),
+                etcd_version=snapshot.etcd_version,
+                notes=(*_rescue_notes(snapshot.replayed), *snapshot.notes),
+                **_replay_fields(snapshot.replayed),
+            )
+
+    def explain_verdict(self) -> str:
+        """Return what an unproven verdict means for a restore."""
+        is_refused = self.run.request.restore and self.run.current_diagnosis.verdict is Verdict.UNPROVEN
+        return "It could not be established that a restore is safe." if is_refused else ""
+
+    def explain_refusal(self) -> str:
+        """Return that the snapshot is unusable, if it is."""
+        is_unusable = self.run.request.restore and self.run.current_diagnosis.snapshot is None
+        return "The snapshot cannot be restored." if is_unusable else ""
+
+    def inputs(self) -> Iterator[Item]:
+        """Yield the snapshot."""
+        if snapshot := self.run.current_diagnosis.snapshot:
+            version = f", written by etcd {snapshot.etcd_version}" if snapshot.etcd_version else ""
+            checksum = " Its checksum is correct." if snapshot.has_checksum else ""
+            contents = f"{describe_contents(snapshot)}, {size(snapshot.size)}{version}.{checksum}"
+            yield "snapshot", "\n".join((f"  {snapshot.label}", contents, f"Taken {_when(snapshot)}", *snapshot.notes))
+
+    def remarks(self) -> Iterator[str]:
+        """Yield why --restore has no effect, if the cluster already comes from its snapshot."""
+        if self.run.current_diagnosis.is_already_restored:
+            yield "The cluster was already restored from this snapshot, so it is not restored again."
+
+    def consequences(self) -> Iterator[Item]:
+        """Yield the snapshot, what is lost, and the new cluster."""
+        run, restore = self.run, self._restore
+        if restore and run.current_diagnosis.verdict is Verdict.RESTORE:
+            yield from self._describe_origin()
+            yield "Data loss", run.current_diagnosis.loss
+            yield "v2 data", _v2_loss(run)
+            yield from _cluster_items(run, restore)
+            yield from consequences.second_cluster(run)
+            yield from consequences.unreachable_client_hosts(run)
+            yield from consequences.host_changes(run)
+        elif restore:
+            yield "Restore", f"The cluster has started from {restore.source}. This run will finish that restore."
+            yield from consequences.membership_changes(run)
+
+    def _describe_origin(self) -> Iterator[Item]:
+        """Yield what the new cluster starts from."""
+        if restore := self._restore:
+            yield from _snapshot_items(self.run, restore)
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        """Yield the start of the restored cluster."""
+        if has_restore_started(list(self.run.reached.values())):
+            passed = "The point of no return has passed: the restored cluster was started."
+            yield "", f"{passed} This restore cannot be rolled back."
+        else:
+            yield "", consequences.no_return_notice("starting the restored cluster", has_site_steps=has_site_steps)
+
+    def plan_roles(self) -> Mapping[str, Collection[str]]:
+        """Return the hosts that start from the snapshot."""
+        return {RESTORED: self._restore.hosts if self._restore else ()}
+
+    def results(self) -> Iterator[Item]:
+        """Yield what was restored."""
+        if snapshot := self.run.current_diagnosis.snapshot:
+            yield "snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}."
+        elif restore := self._restore:
+            yield "snapshot", f"  {restore.source}\nRevision {restore.revision}."
+
+    def heading(self) -> str:
+        """Announce the restore, unless only the steps of a recovery are left."""
+        if self.run.current_diagnosis.verdict is not Verdict.RESTORE:
+            return super().heading()
+        return f"This run will restore cluster {self.run.inventory.cluster} from a snapshot."
+
+    @property
+    def planned(self) -> str:
+        """A restore, unless only the steps of a recovery are left."""
+        return (RESTORE if self.run.current_diagnosis.verdict is Verdict.RESTORE else RECOVERY).noun
+
+    @property
+    def snapshot_hash(self) -> str:
+        """The SHA-256 that the marker records."""
+        return self._restore.snapshot if self._restore else ""
+
+    def placeholders(self) -> Iterator[tuple[str, str]]:
+        """Yield the token, and the IDs that follow from it."""
+        if (restore := self._restore) and restore.token:
+            yield restore.token, "<token>"
+            yield f"{restore.cluster_id:x}", "<cluster ID>"
+            yield from ((f"{number:x}", f"<member ID of {host}>") for host, number in restore.member_ids.items())
+
+    def describe_for_abort(self) -> tuple[str, str]:
+        """Name the snapshot. The earlier state need not be a failure, because a healthy cluster can be restored too."""
+        return f"It restores {self._restore.source}." if self._restore else "", "same state"
+
+
+def _rescue_notes(replayed: Replayed | None) -> tuple[str, ...]:
+    if replayed is None or replayed.rescued is None:
+        return ()
+    listed = f"The run that began this rescue has listed what is uncertain in its {UNCERTAIN_KEYS}."
+    return (*replayed.rescued.describe(), *[listed] * replayed.rescued.has_list)
+
+
+def _replay_fields(replayed: Replayed | None) -> dict[str, Any]:
+    if replayed is None:
+        return {}
+    return {
+        "to_revision": str(replayed.target or LATEST),
+        "base": replayed.base,
+        "wal": replayed.wal,
+        "rescue": replayed.rescued,
+    }
+
+
+def describe_contents(snapshot: Snapshot) -> str:
+    """Return the revision and the number of keys."""
+    return f"Revision {snapshot.revision}, {_keys(snapshot.key_count, 'key')}"
+
+
+def _snapshot_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
+    """Yield what the confirmation says about the snapshot."""
+    snapshot = run.current_diagnosis.snapshot
+    if snapshot is None:
+        yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
+        return
+    yield "Snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}."
+    yield consequences.TAKEN, _when(snapshot)
+    if not snapshot.has_checksum:
+        yield "Warning", "The file has no checksum, so damage to a value in it cannot be detected."
+    if snapshot.key_count == 0:
+        yield "Warning", "The snapshot contains no keys."
+
+
+def _v2_loss(run: Run) -> str:
+    """Return whether v2 data is lost. A snapshot never contains any."""
+    lost = "A snapshot contains only v3 data."
+    snapshot = run.current_diagnosis.snapshot
+    saved = snapshot.v2_keys if snapshot else None
+    if saved:
+        return f"The backup's {_keys(saved, 'v2 key')} will NOT be restored. {lost}"
+    if run.inventory.nodes:
+        return f"Flannel's network configuration and leases will be LOST if they are in the v2 store. {lost}"
+    return "The backup has no v2 keys." if saved == 0 else f"Any v2 keys will be lost. {lost}"
+
+
+def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
+    """Yield what the confirmation says about the new cluster."""
+    hosts = ", ".join(run.current_diagnosis.members)
+    if has_restore_started(list(run.reached.values())):
+        yield "Restore", f"{hosts}. The restored data is in place. etcd will be started where it is not running."
+    else:
+        yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
+        yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
+    if bump := run.bump:
+        yield consequences.REVISION, consequences.bump_notice(bump)
+    yield from consequences.patroni_keys(run)
+    away = [name for name in run.inventory.host_names if name not in run.reached]
+    yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")
+    fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]
+    yield from consequences.about(fenced, "Fence", consequences.FENCE_NOTICE)
+
+
+def _as_text(moment: float | None) -> str:
+    return "" if moment is None else journal_time(datetime.fromtimestamp(moment, timezone.utc))
+
+
+def _when(snapshot: Snapshot) -> str:
+    if snapshot.taken_at is not None:
+        return _with_age(snapshot.taken_at)
+    if snapshot.modified_at is None:
+        return "at an unknown time."
+    return f"at an unknown time. The file was written or copied {_with_age(snapshot.modified_at)}"
+
+
+def _with_age(moment: float) -> str:
+    seconds = time.time() - moment
+    since = f"{age(max(seconds, 0))} ago" if seconds > -60 else "which is in the future by this machine's clock"
+    return f"{date_and_clock(_as_text(moment))}, {since}."
+
+
+def _keys(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

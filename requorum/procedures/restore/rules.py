@@ -1,0 +1,413 @@
+"""Decide whether a snapshot may be restored, and on which hosts.
+
+Invariant: a restore begins only if every host was read or is declared lost, and no host has data that the snapshot may
+lack, unless the operator accepts that loss. Once begun, it continues only with the same snapshot, token and members.
+
+Readable data counts as contained in the snapshot only if both have one history, and neither its database nor its WAL goes
+beyond the snapshot's revision. Damaged data is no loss, except for a database that can still be read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import PurePosixPath
+
+from requorum import invocation
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.diagnosis.hazards.misplaced_data import undecided_hosts
+from requorum.diagnosis.preflight.signers import host_time
+from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
+from requorum.diagnosis.restores import RestoredCluster, find_restored_cluster, find_unfinished
+from requorum.diagnosis.verdict import rules
+from requorum.diagnosis.verdict.lineage import host_of
+from requorum.diagnosis.verdict.members import Hosts, may_join
+from requorum.diagnosis.verdict.unreachable import is_declared_lost, unreachable_member_problem
+from requorum.diagnosis.wording import (
+    RERUN,
+    acceptance,
+    as_sentence,
+    command,
+    lines,
+    names_of,
+    rerun_with,
+    resume_command,
+)
+from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
+from requorum.facts.state.api import Member
+from requorum.problems import Problem
+from requorum.rescued import AUTH_UNKNOWN
+
+_SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
+
+
+@dataclass(frozen=True)
+class Decision:
+    """What to do about a restore. With neither `restore` nor `problems`, the ordinary diagnosis applies."""
+
+    proof: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
+    restore: Restore | None = None
+    members: tuple[str, ...] = ()
+    """The hosts of `restore` on which this run works."""
+    started: tuple[str, ...] = ()
+    """Those of `members` that must not be fenced again, because the restored cluster has started."""
+    coordinator: str = ""
+    """The member through which the cluster is managed."""
+    loss: str = ""
+    is_already_restored: bool = False
+
+
+def decide_restore(hosts: Hosts, snapshot: Snapshot | None) -> Decision:
+    """Return whether to begin, resume or refuse a restore. `snapshot` is None without `--restore`."""
+    if unfinished := find_resumable(hosts.reached):
+        return _resume(hosts, unfinished, snapshot)
+    if snapshot is None:
+        return Decision()
+    present = find_restored_cluster(hosts.reached)
+    if present is not None and present.restore.snapshot == snapshot.sha256 and not snapshot.replayed:
+        return _repeat(present)
+    return _begin(hosts, snapshot)
+
+
+def find_resumable(reached: Sequence[HostFacts]) -> RestoredCluster | None:
+    """Return the unfinished restore, unless it has started and all of its data is gone again."""
+    unfinished = find_unfinished(reached)
+    return unfinished if unfinished and (unfinished.hosts or not unfinished.has_started) else None
+
+
+def check_before_replay(hosts: Hosts) -> list[Problem]:
+    """Return what refuses a new cluster whatever it would start from, so that no WAL has to be read."""
+    return rules.first_objection((*_BEFORE_RESTORE, _member_in_damaged_data_without_host), hosts)
+
+
+def _begin(hosts: Hosts, snapshot: Snapshot) -> Decision:
+    inventory = hosts.inventory
+    if problems := rules.first_objection(_BEFORE_RESTORE, hosts):
+        return Decision(problems=tuple(problems))
+    chosen = _choose_hosts(hosts, snapshot)
+    names = tuple(facts.name for facts in chosen)
+    restore = Restore(
+        snapshot=snapshot.sha256,
+        source=snapshot.label,
+        members=tuple(RestoredMember(f.name, f.conf.name, tuple(f.conf.peer_urls)) for f in chosen),
+        revision=snapshot.revision,
+        absent=tuple(name for name in inventory.host_names if name not in names),
+        replayed=snapshot.replayed,
+    )
+    # Certificates are issued after the pattern of this host's, so it should have some.
+    coordinator = min(chosen, key=lambda f: bool(f.certificates.problems(f.conf, host_time(f)))).name
+    proof = (
+        *(() if snapshot.replayed else (f"The snapshot {snapshot.label} is at revision {snapshot.revision}.",)),
+        *(f"{name}: {_describe_host(facts)}" for name, facts in hosts.survey.items()),
+    )
+    decision = _weigh_losses(Decision(proof, (), restore, names, (), coordinator), hosts, hosts.reached, snapshot)
+    rescued = snapshot.replayed.rescued if snapshot.replayed else None
+    if rescued and rescued.auth == "unknown" and not inventory.decisions.accept_no_auth:
+        accept = Decisions(accept_no_auth=True)
+        remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
+        return Decision(proof, (*decision.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept)))
+    return decision
+
+
+def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot | None) -> Decision:
+    marker, restore = cluster.marker, cluster.restore
+    state = "has started" if cluster.has_started else "has not started yet"
+    proof = (f"Restore {marker.recovery}, begun by {marker.operator}, is unfinished. Its cluster {state}.",)
+    members, needs_recovery = cluster.members, cluster.needs_recovery
+    if snapshot is None and (cluster.is_serving or needs_recovery):
+        return Decision()
+    if snapshot is None or snapshot.sha256 != restore.snapshot:
+        return Decision(proof, (_unfinished(cluster, snapshot),))
+    if needs_recovery:
+        return _repeat(cluster)
+    if problems := _missing_hosts(hosts, cluster) or rules.first_objection(_BEFORE_RESTORE, hosts):
+        return Decision(proof, tuple(problems))
+    coordinator = marker.survivor if marker.survivor in members else members[0]
+    if cluster.has_started:
+        return Decision(proof, (), restore, members, members, coordinator, _usual_loss(snapshot))
+    # The old cluster may have continued, or a host may have come back, since the first run.
+    with_old_data = [facts for facts in hosts.reached if facts.cluster_id != restore.cluster_id]
+    return _weigh_losses(Decision(proof, (), restore, members, (), coordinator), hosts, with_old_data, snapshot)
+
+
+def _repeat(cluster: RestoredCluster) -> Decision:
+    """The cluster comes from this very snapshot. `accept_loss` does not count: it may be left over from that restore."""
+    marker = cluster.marker
+    done = f"The cluster was already restored from this snapshot, by recovery {marker.recovery} of {marker.operator}."
+    again = (
+        f"To discard it and restore the snapshot again, remove {RESTORED_PATH} on every host and add `--accept-loss`."
+    )
+    if cluster.is_serving:
+        return Decision((done, again), is_already_restored=True)
+    remedy = lines(
+        "Recover that cluster instead, to keep what was written since:",
+        command(invocation.command("recovery", restore="")),
+        again,
+    )
+    summary = f"{done} It has no quorum now, but its data is still on {names_of(cluster.hosts)}."
+    return Decision(problems=(Problem("restore-already-done", "", summary, remedy),))
+
+
+def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
+    """Return the hosts that start from the snapshot. As in any recovery, `survivor` is a member whatever `rejoin` says."""
+    inventory, reached = hosts.inventory, hosts.reached
+    allowed = [f for f in reached if may_join(inventory, f.name) or f.name == inventory.etcd.survivor]
+    return allowed or [min(reached, key=lambda facts: facts.name != snapshot.origin_host)]
+
+
+def _weigh_losses(decision: Decision, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Decision:
+    """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
+    inventory = hosts.inventory
+    found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.host(f.name).lost) for f in holders}
+    losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
+    in_replay = snapshot.replayed.losses if snapshot.replayed else ()
+    if not losses and (not in_replay or inventory.etcd.accept_loss):
+        return replace(decision, loss=_usual_loss(snapshot))
+    if inventory.etcd.accept_loss:
+        # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
+        names = ", ".join(name for name, texts in found.items() if texts)
+        accepted = (
+            f"Writes that exist only on {names} are lost too, as {acceptance(inventory)} allows. "
+            "The present data is moved aside."
+        )
+        later = lines(*in_replay) or f"Any write after revision {snapshot.revision} is lost."
+        loss = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
+        return replace(decision, proof=(*decision.proof, *losses), loss=loss)
+    if snapshot.replayed:
+        return Decision(decision.proof, (_replay_loss_problem(snapshot, [*in_replay, *losses]),))
+    is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
+    headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
+    summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
+    accept = Decisions(accept_loss=True)
+    is_begun = decision.restore is not None and bool(decision.restore.token)
+    remedy = lines(
+        "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
+        command(invocation.command("abort" if is_begun else "recovery", restore="")),
+        f"To give it up, {rerun_with(accept)}. The data is then moved aside.",
+    )
+    return Decision(decision.proof, (Problem("restore-would-lose-data", "", summary, remedy, accept),))
+
+
+def _usual_loss(snapshot: Snapshot) -> str:
+    """Return the loss if no host has data beyond the snapshot."""
+    if snapshot.replayed is None:
+        return _SINCE_SNAPSHOT
+    return lines(*snapshot.replayed.losses) or "None. The result has every write that the members' files record."
+
+
+def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:
+    accept = Decisions(accept_loss=True)
+    headline = (
+        f"The cluster can be rebuilt at revision {snapshot.revision} from {snapshot.label}, but that may lose data."
+    )
+    rescued = snapshot.replayed.rescued if snapshot.replayed else None
+    summary = lines(headline, *(rescued.describe() if rescued else ()), *losses)
+    remedy = f"To accept that, {rerun_with(accept)}. The present data is moved aside and kept."
+    if snapshot.replayed and not snapshot.replayed.to_revision:
+        better = "If you have newer data elsewhere, put those files back, or restore the cluster from a snapshot."
+        remedy = lines(remedy, better)
+    if snapshot.replayed and snapshot.replayed.to_revision == RESCUE:
+        remedy = lines(
+            remedy, "While etcd runs, each write may overwrite lost keys. Stop it if you need time to decide."
+        )
+    return Problem("replay-would-lose-data", "", summary, lines(remedy, snapshot.alternative), accept)
+
+
+def _describe_host(facts: HostFacts | UnreachableHost) -> str:
+    if isinstance(facts, UnreachableHost):
+        return "The host is unreachable and declared lost. A later run takes it in."
+    if facts.api.is_healthy:
+        return "It is serving a cluster that was never written to." if is_never_written(facts) else "It is serving."
+    if facts.data is None or lacks_usable_data(facts) or facts.data.is_damaged:
+        return f"{as_sentence(describe_unusable_data(facts))} {facts.unit.state_sentence}"
+    return f"Its data is intact, at revision {facts.data.revision}. {facts.unit.state_sentence}"
+
+
+def _how_to_finish(cluster: RestoredCluster) -> str:
+    if cluster.needs_recovery:
+        return lines("Finish that restore first:", command(invocation.command("recovery", restore="")))
+    finish = "Finish it:" if cluster.restore.replayed else "Finish it. Any copy of that snapshot will do:"
+    undo = () if cluster.has_started else ("Or undo it:", command(invocation.command("abort")))
+    return lines(finish, resume_command(cluster.restore), *undo)
+
+
+def other_request_problem(cluster: RestoredCluster) -> Problem:
+    """Return the refusal of a run that asks for another replay than the unfinished restore did."""
+    restore = cluster.restore
+    summary = (
+        f"The restore of {restore.source} at revision {restore.revision} is unfinished. "
+        "It was begun with another choice of `--restore`, `--to-revision` or `--rescue`."
+    )
+    return Problem("restore-other-snapshot", "", summary, _how_to_finish(cluster))
+
+
+def missing_result_problem(cluster: RestoredCluster, backup_directory: PurePosixPath) -> Problem:
+    """Return the refusal to resume a replay whose result no host has any more."""
+    path = upload_path(backup_directory, cluster.restore.snapshot)
+    summary = f"The restore of {cluster.restore.source} is unfinished, but no reached host has an intact {path}."
+    remedy = f"Check that the disk is mounted, and that `backup.directory` is as it was in the first run. {RERUN}"
+    if not cluster.has_started:
+        remedy = lines(remedy, "If the file is gone, abort and then begin again:", command(invocation.command("abort")))
+    return Problem("restore-unfinished", "", summary, remedy)
+
+
+def _unfinished(cluster: RestoredCluster, snapshot: Snapshot | None) -> Problem:
+    """Return the refusal of a run that has no snapshot, or another one."""
+    restore, remedy = cluster.restore, _how_to_finish(cluster)
+    summary = f"The restore of {restore.source} (SHA-256 {restore.snapshot[:16]}) is unfinished"
+    if snapshot is None:
+        return Problem("restore-unfinished", "", f"{summary}, and its cluster has no quorum yet.", remedy)
+    other = f"{snapshot.label} is another snapshot (SHA-256 {snapshot.sha256[:16]})."
+    return Problem("restore-other-snapshot", "", f"{summary}. {other}", remedy)
+
+
+def _missing_hosts(hosts: Hosts, cluster: RestoredCluster) -> list[Problem]:
+    """Refuse to start a cluster without one of the members that the first run has fixed."""
+    reached = {facts.name for facts in hosts.reached}
+    lost = Decisions(lost=tuple(name for name in cluster.restore.hosts if name in hosts.survey.keys() - reached))
+    remedy = lines(
+        f"Bring the host up, under this name in the inventory. {RERUN}",
+        "If it will not come back, undo the restore, and then restore again without it:",
+        command(invocation.command("abort", adding=lost)),
+    )
+    return [
+        Problem("restore-host-missing", name, "It is a member of the unfinished restore, but was not reached.", remedy)
+        for name in cluster.restore.hosts
+        if name not in reached and not cluster.has_started
+    ]
+
+
+def _host_may_be_running(hosts: Hosts) -> list[Problem]:
+    """Refuse while a host is neither inspected nor declared lost. It may have newer data, or be serving."""
+    return undecided_hosts(hosts.inventory, hosts.survey)
+
+
+def _member_without_host(hosts: Hosts) -> list[Problem]:
+    """Refuse while the old cluster has a member that was started, and that could not be fenced."""
+    serving = [f.api.members.members for f in hosts.healthy if f.api.members is not None]
+    return _without_host(next(iter(serving or [candidate.members for candidate in hosts.candidates]), ()), hosts)
+
+
+def _member_in_damaged_data_without_host(hosts: Hosts) -> list[Problem]:
+    """Refuse likewise if only damaged data lists the members. Those outside the inventory may still be serving."""
+    damaged = [facts.data for facts in hosts.current if facts.data and facts.data.members]
+    if hosts.healthy or hosts.candidates or not damaged:
+        return []
+    newest = max(damaged, key=lambda data: data.last_committed)
+    # Without the database, only the WAL shows which members have started.
+    started = [m for m in newest.members if m.client_urls or m.id in newest.announced]
+    return _without_host(
+        [Member(m.id, m.name, m.peer_urls, m.client_urls or m.peer_urls, m.is_learner) for m in started], hosts
+    )
+
+
+def _without_host(listed: Sequence[Member], hosts: Hosts) -> list[Problem]:
+    return [
+        unreachable_member_problem(member, "", hosts.survey)
+        for member in listed
+        if member.client_urls
+        and not host_of(member, hosts.inventory, hosts.survey)
+        and not is_declared_lost("", hosts.inventory, hosts.survey, member)
+    ]
+
+
+_BEFORE_RESTORE: Sequence[rules.Rule[Hosts]] = (
+    rules.no_host_reached,
+    rules.runtime_conflict,
+    rules.unsupported_host,
+    rules.data_not_read,
+    _host_may_be_running,
+    _member_without_host,
+)
+"""The first objection refuses a restore, whatever `accept_loss` says."""
+
+
+def describe_losses(facts: HostFacts, snapshot: Snapshot, *, is_declared_lost: bool) -> list[str]:
+    """Return a sentence for each thing on a host that may be missing from the snapshot.
+
+    Declaring a reachable host lost gives up what no member could start on, as it does for a forced start.
+    """
+    if facts.api.is_healthy:
+        is_bare = facts.live_data is not None and facts.live_data.is_bare_control_plane
+        return [] if is_bare or is_never_written(facts) else [_describe_healthy(facts, snapshot)]
+    found = list(_in_member_data(facts, snapshot))
+    return found if is_declared_lost else [*found, *_elsewhere(facts, snapshot)]
+
+
+def is_never_written(facts: HostFacts) -> bool:
+    """Return whether a healthy member's cluster is empty. Only its WAL shows whether there were v2 writes."""
+    if facts.api.status is None or facts.api.status.revision > 1:
+        return False
+    data = facts.live_data
+    return data.unwritten if data is not None and not data.error else not facts.v2.served
+
+
+def _describe_healthy(facts: HostFacts, snapshot: Snapshot) -> str:
+    revision = facts.api.status.revision if facts.api.status is not None else 0
+    if revision > snapshot.revision:
+        return f"It is healthy at revision {revision}, {_ahead(revision, snapshot)}."
+    return f"It is healthy at revision {revision}, and may accept writes at any moment."
+
+
+def _in_member_data(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
+    data = facts.data
+    if process_with_detached_files(facts) is not None and not (data and data.unwritten):
+        yield "etcd is running on files that were deleted or moved. They cannot be compared, and stopping etcd may destroy them."
+    if data is not None and data.busy:
+        yield "etcd keeps writing to its database, so it cannot be compared with the snapshot."
+    elif data is not None and not data.error and (excess := _excess(data, snapshot, facts.matches_snapshot)):
+        yield f"Its data {excess}."
+    if facts.has_v2_data:
+        is_damaged = data is not None and data.is_damaged
+        yield f"It has v2 data, which no snapshot contains.{'' if is_damaged else ' An ordinary recovery keeps it.'}"
+
+
+def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
+    data, machine = facts.data, facts.machine
+    if machine.data_hidden:
+        yield f"Its data cannot be compared with the snapshot. {as_sentence(machine.data_hidden)}"
+    revision = facts.db_only_revision or ((data.revision or 0) if data is not None and data.error else 0)
+    if revision > snapshot.revision:
+        advice = "" if snapshot.replayed else " A recovery without `--restore` can salvage it."
+        yield f"Its database has no usable WAL, but is at revision {revision}, {_ahead(revision, snapshot)}.{advice}"
+    for copy in facts.nearby_data:
+        if copy.data.unread:
+            yield f"The data in {copy.folder} could not be read from the host."
+        elif excess := _excess(copy.data, snapshot, None):
+            yield f"The data in {copy.folder} {excess}."
+    if machine.nearby_search_timed_out and not facts.has_data:
+        yield "The search around its data directory did not finish, so its data may have been moved there."
+
+
+def _excess(data: DataDir, snapshot: Snapshot, matches: bool | None) -> str:
+    """Return how data goes beyond the snapshot, as a predicate; empty if it does not.
+
+    `matches` is `HostFacts.matches_snapshot`. Without it, a common member counts as a common history.
+    """
+    if data.db is None or data.unwritten or data.is_bare_control_plane:
+        return ""
+    revision = data.db.revision
+    if revision > snapshot.revision:
+        return f"is at revision {revision}, {_ahead(revision, snapshot)}"
+    if data.error or data.log is None:
+        return ""
+    if replayed := snapshot.replayed:  # The file has the members and the index of the sandbox.
+        snapshot = replace(snapshot, member_ids=frozenset(replayed.member_ids), consistent_index=replayed.last_index)
+    elif revision <= 1:
+        return "was written to, but not through the v3 API. No snapshot contains v2 data; an ordinary recovery keeps it"
+    if not (snapshot.member_ids & {member.id for member in data.members} if matches is None else matches):
+        return f"is at revision {revision}, but is not known to share a history with the snapshot, so it cannot be compared"
+    last = data.log.last_index
+    writes = last - (data.consistent_index or 0) if data.unapplied_writes is None else data.unapplied_writes
+    if revision + writes > snapshot.revision and last > snapshot.consistent_index:
+        return f"is at revision {revision}, but its WAL may have later writes, up to revision {revision + writes}"
+    return ""
+
+
+def _ahead(revision: int, snapshot: Snapshot) -> str:
+    return f"which is {revision - snapshot.revision} ahead of the {'result' if snapshot.replayed else 'snapshot'}"

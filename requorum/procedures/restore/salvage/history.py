@@ -1,0 +1,92 @@
+"""Read what `requorum history` shows. It only reads from the hosts, so it needs no confirmation, marker or lock."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+
+from requorum.backups.snapshot_file import SnapshotError
+from requorum.diagnosis.restores import find_restored_cluster
+from requorum.engine.survey.discovery import Hints
+from requorum.engine.survey.surveyor import Surveyor
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+from requorum.procedures.restore.salvage.hosts import HostProvider
+from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.remote import Remote
+from requorum.remote.etcd_login import EtcdLogin
+from requorum.salvage.advice import RECOVERY, Advice
+from requorum.salvage.inputs import Input
+from requorum.salvage.reach import Reach
+from requorum.salvage.rebuild import open_sources
+from requorum.salvage.sources import Sources
+
+
+@dataclass(frozen=True)
+class History:
+    """The timelines of a cluster, or the reasons why it has none."""
+
+    unreachable: Sequence[UnreachableHost]
+    reaches: Sequence[Reach] = ()
+    problems: Sequence[Problem] = ()
+    repeated: int | None = None
+    """The revision for which `--to-revision` alone does nothing, because that request has made the present cluster."""
+    skipped: Sequence[str] = ()
+    """The backups that might have made the history longer, in sentences."""
+
+
+def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
+    """Survey the hosts and read their WALs. `snapshot` is the value of `--restore`, or empty. Raises RemoteError."""
+    hosts = inventory.etcd.hosts
+    with ExitStack() as cleanup:
+        remotes = {host.name: cleanup.enter_context(closing(Remote(host))) for host in hosts}
+        for remote in remotes.values():
+            remote.etcd_login = EtcdLogin(inventory.etcd.auth)
+        given = None
+        if snapshot:
+            source = SnapshotSource(snapshot, inventory.cluster, remotes, identities=inventory.backup.identities)
+            cleanup.callback(source.close)
+            given, problems = source.result()
+            if given is None:
+                return History((), problems=problems)
+        lost = frozenset(host.name for host in hosts if host.lost)
+        hints = {host.name: Hints(host.unit, host.bin_dir) for host in hosts}
+        survey = Surveyor(remotes, str(inventory.backup.directory), lost=lost, hints=hints).all().values()
+        unreachable = [one for one in survey if isinstance(one, UnreachableHost)]
+        reached = [one for one in survey if isinstance(one, HostFacts)]
+        if not reached:
+            return History(unreachable)
+        unreachable = [one for one in unreachable if one.name not in lost]
+        sources = Sources(HostProvider(inventory, remotes, reached, reports / inventory.cluster, given), given)
+        cleanup.callback(sources.close)
+        try:
+            reaches = sources.reachable()
+        except SnapshotError as error:
+            return History(unreachable, problems=[error.problem])
+        present = find_restored_cluster(reached)
+        asked = present.restore.replayed if present else None
+        repeated = asked.target if asked and not asked.restore and not given else None
+        return History(
+            unreachable, reaches, () if reaches else [_no_revision(RECOVERY)], repeated, sources.describe_skipped()
+        )
+
+
+def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
+    """Read the databases and WALs among local files. Raises SnapshotError and LocalDiskFullError."""
+    with open_sources(inputs, advice) as sources:
+        reaches = sources.reachable()
+        skipped = [*(note for one in inputs for note in one.notes), *sources.describe_damage()]
+    for one in inputs:
+        one.require_unchanged()
+    return History((), reaches, () if reaches else [_no_revision(advice)], skipped=skipped)
+
+
+def _no_revision(advice: Advice) -> Problem:
+    summary = (
+        "No usable database with writes was found, and no WAL that reaches back to the first entry or to a snapshot."
+    )
+    remedy = f"If you have a snapshot of this cluster in another place, name it {advice.naming}."
+    return Problem("revision-unreachable", "", summary, remedy)

@@ -1,0 +1,311 @@
+"""Provide a salvage with the databases and WALs on the hosts and in the backups. Changes nothing."""
+
+from __future__ import annotations
+
+import posixpath
+import shlex
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+
+from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
+from requorum.engine.survey import wal_cache
+from requorum.engine.survey.member_data import fetch_database
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.backend import read_db, read_record
+from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.etcd.storage.wal.decode import Content
+from requorum.etcd.storage.wal.log import NAME
+from requorum.etcd.storage.wal.remains import REPAIRED
+from requorum.facts.host import HostFacts
+from requorum.facts.state import wal_files
+from requorum.facts.state.database import read_database
+from requorum.inventory import Inventory
+from requorum.parsing.utf8 import printable
+from requorum.problems import Problem
+from requorum.procedures.restore.snapshots.found import FoundSnapshot
+from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, search_host
+from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+from requorum.salvage.advice import RECOVERY
+from requorum.salvage.bases import Base, Bases
+from requorum.salvage.member import Member
+from requorum.salvage.wals import ClusterLog, Wal, Wals
+
+_OLD_COPIES = 6
+"""How many old copies of a WAL are read on each host, newest first."""
+
+
+class HostProvider:
+    """The files of the reached hosts. Nothing is fetched until it is needed.
+
+    Args:
+        runs: The directory that contains this cluster's runs.
+        given: The snapshot that the operator named. The WALs of its members are used even if they ran elsewhere.
+    """
+
+    def __init__(
+        self,
+        inventory: Inventory,
+        remotes: Mapping[str, Remote],
+        hosts: Sequence[HostFacts],
+        runs: Path,
+        given: Snapshot | None,
+    ) -> None:
+        self._inventory, self._hosts, self._cleanup = inventory, hosts, ExitStack()
+        given_ids = given.member_ids if given else frozenset()
+        self.members: Sequence[Member] = [_member_of(facts) for facts in hosts]
+        self.bases: Bases = _HostBases(inventory, remotes, hosts, runs, self._cleanup)
+        self.wals: Wals = _HostWals(remotes, hosts, str(inventory.backup.directory), self._cleanup, given_ids)
+        self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
+        self.advice, self.preferred = RECOVERY, inventory.decisions.survivor
+
+    def find_voters(self, log: ClusterLog) -> tuple[int, Sequence[Wal]]:
+        """Return the number of voters and their WALs. Every host of the inventory counts as one."""
+        listed = (
+            facts.data.members
+            for facts in self._hosts
+            if facts.data and facts.data.log and not facts.data.membership_conflict
+        )
+        voters = max(
+            [len(self._inventory.etcd.hosts), *(sum(not one.is_learner for one in members) for members in listed)]
+        )
+        return voters, log.members
+
+    def close(self) -> None:
+        """Remove the copies."""
+        self._cleanup.close()
+
+
+def _member_of(facts: HostFacts) -> Member:
+    status, data = facts.api.status, facts.data
+    return Member(
+        facts.name,
+        is_serving=facts.api.linear,
+        raft_index=status.raft_index if status else 0,
+        revision=status.revision if status else 0,
+        is_restored=facts.restored_by is not None,
+        is_forced=facts.forced_by is not None,
+        cluster_version=data.db.cluster_version if data and data.db else "",
+        has_crashed=data is not None
+        and data.is_damaged
+        and not data.error
+        and not (data.crash and data.crash.is_predicted),
+    )
+
+
+class _HostBases(Bases):
+    def __init__(
+        self,
+        inventory: Inventory,
+        remotes: Mapping[str, Remote],
+        hosts: Sequence[HostFacts],
+        runs: Path,
+        cleanup: ExitStack,
+    ) -> None:
+        super().__init__(cleanup)
+        self._inventory, self._remotes, self._hosts = inventory, remotes, hosts
+        self._runs = runs
+        self._has_asked_bucket = False
+        self._files: dict[Base, Path] = {}
+
+    @cached_property
+    def own(self) -> list[Base]:
+        """The members' own databases, including damaged ones."""
+        with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
+            return [base for bases in pool.map(self._summarize_own, self._hosts) for base in bases]
+
+    @cached_property
+    def copies(self) -> list[Base]:
+        """The snapshots, backups and old copies that can be summarized. Those with a checksum come first."""
+        with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
+            near_data = pool.map(self._search_near_data, self._hosts)
+            found = search_backups(self._inventory, (self._remotes[one.name] for one in self._hosts), self._runs)
+            found += [one for some in near_data for one in some]
+        return self._as_bases(found)
+
+    def add_bucket(self) -> bool:
+        """Add the backups in S3 to `copies`, and return whether that has brought new bases or a failure to report."""
+        if self._has_asked_bucket:
+            return False
+        self._has_asked_bucket = True
+        found, self.bucket_failure = search_bucket(self._inventory)
+        self.copies.extend(self._as_bases(found))
+        return bool(found or self.bucket_failure)
+
+    def _as_bases(self, found: Sequence[FoundSnapshot]) -> list[Base]:
+        own = {base.source for base in self.own}
+        unread = {one.source for one in found if one.revision is None or (one.cluster_id and not one.consistent_index)}
+        self.unread += sorted(unread - own)
+        return [
+            Base(one.source, one.consistent_index, one.revision, one.member_ids)
+            for one in sorted(found, key=lambda one: not one.has_checksum)
+            if one.revision is not None and one.source not in own
+        ]
+
+    def _fetch(self, base: Base, copy: ExitStack) -> Snapshot | str:
+        if base.owner:
+            return self._fetch_snapshot(base.owner.name, base.source, copy)
+        return self._fetch_copy(base, copy)
+
+    def _fetch_snapshot(self, host: str, source: str, copy: ExitStack) -> Snapshot | str:
+        """Ask a serving member for its database, because a copy of the file could be torn."""
+        try:
+            path, directory = source.removeprefix(f"{host}:"), copy.enter_context(temp_directory())
+            found = read_file(fetch_database(self._remotes[host], path, directory, is_serving=True), source)
+            if found.has_checksum:
+                return replace(found, modified_at=None)
+        except LocalDiskFullError:
+            raise
+        except (RemoteError, DataError, SnapshotError):
+            pass
+        return (
+            f"{host} did not send a complete snapshot, so the history inside its database was not read. "
+            "Save one with `requorum backup`, and name it with `--restore`."
+        )
+
+    def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
+        facts = next(one for one in self._hosts if one.name == member.name)
+        try:
+            record = read_local(snapshot.local_path, read_record(b"\xff"))
+            remote = self._remotes[facts.name]
+            return record is not None and record == read_database(remote, facts.conf.snap_dir, read_record(record[1]))
+        except (DataError, RemoteError, OSError):
+            return False
+
+    def _summarize_own(self, facts: HostFacts) -> list[Base]:
+        snap = facts.conf.snap_dir
+        script = f"ls {shlex.quote(snap)}/ 2>/dev/null | grep -Ex 'db|[0-9a-f]{{16}}[.]snap[.]db' || true"
+        try:
+            names = self._remotes[facts.name].run(harmless(script), seconds=60).stdout.split()
+            return [self._summarize(facts, name) for name in names]
+        except RemoteError as error:
+            raise _unfetched(facts.name, snap, error.found) from None
+
+    def _summarize(self, facts: HostFacts, name: str) -> Base:
+        base = Base(f"{facts.name}:{facts.conf.snap_dir}/{name}", owner=_member_of(facts))
+        for _ in range(5):
+            try:
+                db = read_database(self._remotes[facts.name], facts.conf.snap_dir, read_db(), name)
+            except ConcurrentWriteError:
+                continue
+            except DataError as error:
+                return replace(base, fault=f"The database {base.source} is damaged: {error}.")
+            return base.with_summary(db)
+        return replace(base, fault=f"etcd kept writing to {base.source} while it was read.")
+
+    def _search_near_data(self, facts: HostFacts) -> list[FoundSnapshot]:
+        directories = [facts.conf.data_dir, *(one.folder for one in facts.nearby_data)]
+        found = (one for directory in directories for one in search_host(self._remotes[facts.name], directory))
+        # etcd writes to these files while it receives a snapshot or defragments, so they may be incomplete.
+        return [one for one in found if not posixpath.basename(one.source).startswith(("tmp", "db.tmp"))]
+
+    def _own_file(self, base: Base) -> Path:
+        if base not in self._files:
+            host = base.owner.name if base.owner else ""
+            path = base.source.removeprefix(f"{host}:")
+            try:
+                with ExitStack() as copy:
+                    self._files[base] = fetch_database(self._remotes[host], path, copy.enter_context(temp_directory()))
+                    self._cleanup.push(copy.pop_all())
+            except LocalDiskFullError:
+                raise
+            except (RemoteError, DataError) as error:
+                raise _unfetched(host, path, str(error)) from None
+        return self._files[base]
+
+    def _fetch_copy(self, base: Base, copy: ExitStack) -> Snapshot | str:
+        identities = self._inventory.backup.identities
+        source = SnapshotSource(base.source, self._inventory.cluster, self._remotes, identities=identities)
+        copy.callback(source.close)
+        snapshot, problems = source.result()
+        if problems and problems[0].code == "snapshot-encrypted" and not identities:
+            return "Encrypted backups were not tried as the base. To try them, add `--identity KEY_FILE`."
+        return snapshot or problems[0].headline
+
+
+class _HostWals(Wals):
+    def __init__(
+        self,
+        remotes: Mapping[str, Remote],
+        hosts: Sequence[HostFacts],
+        backups: str,
+        cleanup: ExitStack,
+        given_ids: frozenset[int],
+    ) -> None:
+        super().__init__([_member_of(facts) for facts in hosts])
+        self._remotes, self._hosts, self._backups, self._cleanup = remotes, hosts, backups, cleanup
+        self._given_ids = given_ids
+
+    def _is_in_member_directory(self, wal: Wal) -> bool:
+        """Return whether a WAL is in its member's data or WAL directory, where a recovery puts what it moves aside."""
+        conf = next(facts.conf for facts in self._hosts if facts.name == wal.member.name)
+        return any(map(PurePosixPath(wal.path).is_relative_to, (conf.data_dir, conf.wal_dir)))
+
+    def _is_of_this_cluster(self, wal: Wal) -> bool:
+        """Return whether a fetched WAL is this cluster's, now or before a restore. Clusters may share a backup directory."""
+        cluster_ids = {one.remains.cluster_id for one in self._found if self._is_in_member_directory(one)} - {0}
+        if self._is_in_member_directory(wal) or wal.remains.cluster_id in cluster_ids:
+            return True
+        urls = {url for facts in self._hosts for url in facts.conf.peer_urls}
+        for stretch in wal.remains.stretches:
+            if stretch.node_ids & self._given_ids or any(urls.intersection(one.peer_urls) for one in stretch.changes):
+                return True
+        with suppress(DataError, RemoteError):  # etcd may have removed the segments that name the members
+            db = read_database(self._remotes[wal.member.name], f"{posixpath.dirname(wal.path)}/snap", read_db())
+            return any(urls.intersection(member.peer_urls) for member in db.members)
+        return False
+
+    @cached_property
+    def _found(self) -> list[Wal]:
+        with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
+            return [wal for wals in pool.map(self._list, self._hosts) for wal in wals]
+
+    def _list(self, facts: HostFacts) -> list[Wal]:
+        command = wal_files.list_command(facts.conf.wal_dir, [facts.conf.data_dir, facts.conf.wal_dir, self._backups])
+        try:
+            result = self._remotes[facts.name].run(harmless(command), seconds=60)
+        except RemoteError as error:
+            raise _unfetched(facts.name, facts.conf.wal_dir, error.found) from None
+        if result.exit != 0:
+            raise _unfetched(facts.name, facts.conf.wal_dir, result.stderr)
+        found: dict[str, Wal] = {}
+        for line in result.stdout.split("\n"):
+            modified, _, file = line.partition(" ")
+            path, name = posixpath.split(posixpath.normpath(file))
+            if NAME.fullmatch(name):
+                found.setdefault(path, _wal_at(facts, path)).segments[name] = float(modified)
+            elif name.endswith(REPAIRED):
+                found.setdefault(path, _wal_at(facts, path)).others.add(name)
+        wals = [wal for wal in found.values() if wal.segments]
+        return sorted(wals, key=lambda wal: (wal.is_current, wal.modified), reverse=True)[: _OLD_COPIES + 1]
+
+    def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
+        remote, size = self._remotes[wal.member.name], (count - 1) * wal_cache.SEGMENT_BYTES
+        asked = count + (count == len(wal.segments))  # etcd may have begun another segment since they were listed
+        try:
+            copy = wal_cache.segments(remote, wal.path, asked, size, is_private=True)
+            segments, _ = self._cleanup.enter_context(copy)
+        except LocalDiskFullError:
+            raise
+        except RemoteError as error:
+            if wal.is_current:
+                raise _unfetched(remote.name, wal.path, error.found) from None
+            segments = []
+        return segments
+
+
+def _wal_at(facts: HostFacts, path: str) -> Wal:
+    is_current = path == posixpath.normpath(facts.conf.wal_dir)
+    snap = facts.conf.snap_dir if is_current else f"{posixpath.dirname(path)}/snap"
+    return Wal(_member_of(facts), path, f"{facts.name}:{printable(path)}", f"{facts.name}:{snap}", is_current)
+
+
+def _unfetched(host: str, path: str, reason: str) -> SnapshotError:
+    """Return the error for a member's file that may be intact, but could not be transferred."""
+    summary = f"{path} cannot be fetched, and it may have the newest writes: {reason.strip()}"
+    remedy = "Check the connection and the disk (dmesg), then rerun. If a file stays unreadable, move it elsewhere."
+    return SnapshotError(Problem("member-files-unreadable", host, summary, remedy))

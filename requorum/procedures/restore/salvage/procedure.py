@@ -1,0 +1,240 @@
+"""The restore whose snapshot Requorum makes itself, from a base and a WAL: a salvage, `--rescue` or `--to-revision`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from requorum import bundle
+from requorum.backups.snapshot_file import SnapshotError
+from requorum.diagnosis.restores import RestoredCluster, find_restored_cluster
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.members import classify
+from requorum.engine.run import Run
+from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
+from requorum.problems import Problem
+from requorum.procedures.base import Item
+from requorum.procedures.restore import rules
+from requorum.procedures.restore.procedure import RestoreProcedure, describe_contents
+from requorum.procedures.restore.salvage import rules as salvage
+from requorum.rescued import UNCERTAIN_KEYS
+
+STEPS_FILE = "test_salvage.py"
+
+
+def is_available() -> bool:
+    """Return whether the runbook has the steps that back up the data first."""
+    return (bundle.ROOT / "runbook" / STEPS_FILE).is_file()
+
+
+def is_restoring(run: Run) -> bool:
+    """Return whether a run is to begin or continue a restore of any kind, even if it is refused."""
+    is_resumed = any(marker.restore and marker.restore.replayed for marker in run.own_markers)
+    return is_resumed or bool(run.request.restore or run.request.to_revision or run.is_salvaging)
+
+
+def forget_salvage(run: Run) -> None:
+    """Let the next diagnosis begin as an ordinary one, even if the last one has turned into a salvage."""
+    run.is_salvaging = False
+
+
+class SalvageProcedure(RestoreProcedure):
+    """Extends the restore with snapshots that come from a replay. A plain `--restore` only gains a notice."""
+
+    @property
+    def _replayed(self) -> Replayed | None:
+        return self._restore.replayed if self._restore else None
+
+    @property
+    def _is_replaying(self) -> bool:
+        return bool(self.run.request.to_revision or self.run.is_salvaging)
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Resume or begin a replay, if one is asked for or nothing else can help."""
+        run, reached = self.run, list(self.run.reached.values())
+        given, problems = self._source.result() if self._source else (None, ())
+        if problems or run.mode == "abort" or not is_available():
+            return super().diagnose(found)
+        revision, unfinished = run.request.to_revision, rules.find_resumable(reached)
+        if given and not revision:
+            return self._with_later_writes(super().diagnose(found)) if unfinished is None else super().diagnose(found)
+        asked = Replayed(revision, run.request.restore, given.sha256 if given else "")
+        if unfinished and run.mode != "checks" and (revision or unfinished.restore.replayed):
+            resumed = self._resume(unfinished, asked)
+            if resumed is not None:
+                return resumed
+        if revision:
+            return self._repeat(asked) or self._begin(found, asked, given)
+        if not unfinished and run.mode != "checks" and salvage.is_chosen(found, run.inventory):
+            return self._begin(found, asked, None)
+        if unfinished or not salvage.needs_salvage(found, reached):
+            return found
+        is_automatic = not salvage.may_have_data_elsewhere(run.inventory, reached)
+        if run.mode == "checks" or not is_automatic:
+            return salvage.with_offer(found, salvage.describe_offer(is_automatic=is_automatic))
+        return self._begin(found, asked, None)
+
+    def _begin(self, found: Diagnosis, asked: Replayed, given: Snapshot | None) -> Diagnosis:
+        run, apart = self.run, () if asked.to_revision else found.other_cluster
+        problems = rules.check_before_replay(classify(run.inventory, run.survey))
+        if problems and not asked.to_revision and not salvage.is_chosen(found, run.inventory):
+            named = {problem.host for problem in problems if problem.host}
+            others = (problem for problem in found.problems if problem.host not in named)
+            return salvage.with_offer(_refusal(*problems, *others), salvage.ONCE_RESOLVED)
+        try:
+            found = _refusal(*problems) if problems else self._judge(self._replayer.choose(asked, given, apart))
+        except SnapshotError as error:
+            if not asked.to_revision:  # The list of snapshots is then the next step.
+                has_advice = error.problem.code != "nothing-to-replay"
+                return found.refused([error.problem if has_advice else replace(error.problem, remedy="")], first=True)
+            found = _refusal(error.problem)
+        run.is_salvaging = True
+        dropped = (
+            f"\nAny write that is only in the other history on {', '.join(apart)} is lost. It stays in the backups."
+        )
+        return replace(found, loss=found.loss + dropped) if apart and found.loss else found
+
+    def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> Diagnosis | None:
+        """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""
+        run, restore = self.run, unfinished.restore
+        if asked.to_revision and not asked.is_same_request(restore.replayed):
+            return _refusal(rules.other_request_problem(unfinished))
+        if unfinished.needs_recovery:
+            return self._as_done(unfinished) if asked.to_revision else None
+        if snapshot := self._replayer.fetch(restore):
+            return self._judge(snapshot)
+        if unfinished.is_serving:
+            return diagnose(run.inventory, run.survey)
+        return _refusal(rules.missing_result_problem(unfinished, run.inventory.backup.directory))
+
+    def _repeat(self, asked: Replayed) -> Diagnosis | None:
+        """Return the diagnosis if this request has made the present cluster. One that has failed may be salvaged again."""
+        present = find_restored_cluster(list(self.run.reached.values()))
+        if present is None or not asked.is_same_request(present.restore.replayed):
+            return None
+        return self._as_done(present) if present.is_serving or asked.restore or asked.target else None
+
+    def _as_done(self, cluster: RestoredCluster) -> Diagnosis:
+        """Give the verdict of a repeated restore, which needs only the hash of its snapshot."""
+        restore = cluster.restore
+        recorded = Snapshot(restore.source, 0, restore.snapshot, restore.revision, 0)
+        return diagnose(self.run.inventory, self.run.survey, recorded)
+
+    def _with_later_writes(self, found: Diagnosis) -> Diagnosis:
+        snapshot = found.snapshot
+        has_wal = any(map(salvage.has_member_files, self.run.reached.values()))
+        if snapshot and has_wal and not found.is_already_restored:
+            return replace(found, snapshot=replace(snapshot, later_wal=self._replayer.find_later_writes(snapshot)))
+        return found
+
+    def try_out(self) -> bool:
+        """Let etcd replay the WAL in a sandbox."""
+        snapshot = self.run.current_diagnosis.snapshot
+        return bool(snapshot and snapshot.replayed) and self._replayer.carry_out()
+
+    def explain_verdict(self) -> str:
+        """Say where the new cluster comes from."""
+        verdict = self.run.current_diagnosis.verdict
+        if self._is_replaying and verdict is Verdict.UNPROVEN:
+            return "It could not be established that rebuilding the cluster is safe."
+        if (replayed := self._replayed) and verdict is Verdict.RESTORE:
+            if replayed.rescued:
+                return "A new cluster is to start from the keys that can be rescued from the damaged data."
+            if replayed.to_revision:
+                return "A new cluster is to start at the requested revision."
+            return "No member can start from its own files. A new cluster is to start from the salvaged data."
+        return super().explain_verdict()
+
+    def explain_refusal(self) -> str:
+        """Blame the snapshot only if it could not be read."""
+        is_unusable = self._source is not None and self._source.result()[0] is None
+        return "" if self._is_replaying and not is_unusable else super().explain_refusal()
+
+    def inputs(self) -> Iterator[Item]:
+        """Yield the files that are used, and what was found in them."""
+        snapshot = self.run.current_diagnosis.snapshot
+        if snapshot and snapshot.replayed:
+            yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}.", *snapshot.notes))
+            yield from _rescue_items(snapshot)
+            return
+        yield from super().inputs()
+        if snapshot and snapshot.later_wal and not self.run.acts:  # otherwise the confirmation says it
+            yield "warning", salvage.describe_later_writes(snapshot.later_wal)
+
+    def remarks(self) -> Iterator[str]:
+        """Yield why the options have no effect, if the cluster already comes from them."""
+        if not self._is_replaying:
+            yield from super().remarks()
+        elif self.run.current_diagnosis.is_already_restored and self.run.request.to_revision == RESCUE:
+            yield salvage.ALREADY_RESCUED
+        elif self.run.current_diagnosis.is_already_restored:
+            present = find_restored_cluster(list(self.run.reached.values()))
+            rebuilt_at = present.restore.revision + present.restore.bump if present else 0
+            revisions = [one.api.status.revision for one in present.hosts if one.api.status] if present else []
+            yield salvage.describe_repeat(rebuilt_at, max(revisions, default=0))
+
+    def _describe_origin(self) -> Iterator[Item]:
+        snapshot, replayed = self.run.current_diagnosis.snapshot, self._replayed
+        if snapshot is None or replayed is None:
+            yield from super()._describe_origin()
+            if snapshot and snapshot.later_wal:
+                yield "Warning", salvage.describe_later_writes(snapshot.later_wal)
+            return
+        no_base = (
+            "No database is readable." if replayed.rescued else "None is needed: the WAL begins with the first entry."
+        )
+        yield "Base", f"  {replayed.base}" if replayed.base else no_base
+        yield "WAL", f"  {replayed.wal}" if replayed.wal else "There is nothing to replay."
+        yield "Result", f"{describe_contents(snapshot)}."
+        if replayed.rescued:
+            yield "Rescue", "\n".join(replayed.rescued.describe())
+        if snapshot.key_count == 0:
+            yield "Warning", "The result contains no keys."
+        if any(facts.has_data or facts.db_only_revision for facts in self.run.reached.values()):
+            yield "Backup", f"The present data will first be saved in {self.run.inventory.backup.directory}."
+
+    def results(self) -> Iterator[Item]:
+        """Yield the files that were used."""
+        snapshot = self.run.current_diagnosis.snapshot
+        if snapshot and snapshot.replayed:
+            yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}."))
+            yield from _rescue_items(snapshot)
+        else:
+            yield from super().results()
+
+    def heading(self) -> str:
+        """Announce the revision."""
+        restore, cluster = self._restore, self.run.inventory.cluster
+        if not (restore and restore.replayed) or self.run.current_diagnosis.verdict is not Verdict.RESTORE:
+            return super().heading()
+        verb = "rescue" if restore.replayed.rescued else "rebuild" if restore.replayed.to_revision else "salvage"
+        return f"This run will {verb} cluster {cluster} at revision {restore.revision}."
+
+    @property
+    def snapshot_hash(self) -> str:
+        """For a replay, a hash of what it is made from. The file's own differs from run to run."""
+        restore = self._restore
+        if restore and (made := restore.replayed) and (made.wal or made.rescued or made.keys_hash):
+            return made.digest(restore.revision)
+        return super().snapshot_hash
+
+    def placeholders(self) -> Iterator[tuple[str, str]]:
+        """Yield also the file's hash, and the bump, which grows while clients write."""
+        yield from super().placeholders()
+        if (restore := self._restore) and restore.replayed:
+            yield from ((text, "<SHA-256>") for text in (restore.snapshot, restore.snapshot[:16]))
+            if restore.bump:
+                yield str(restore.bump), "<bump>"
+
+
+def _rescue_items(snapshot: Snapshot) -> Iterator[Item]:
+    if snapshot.replayed and (rescued := snapshot.replayed.rescued):
+        yield "rescue", "\n".join(rescued.describe())
+        if snapshot.uncertain_file:
+            yield "uncertain", f"  {snapshot.uncertain_file}"
+        elif rescued.has_list:
+            yield "uncertain", f"See {UNCERTAIN_KEYS} in the directory of the run that began this rescue."
+
+
+def _refusal(*problems: Problem) -> Diagnosis:
+    return Diagnosis(Verdict.UNPROVEN, (), may_continue=False).refused(problems)

@@ -1,0 +1,250 @@
+"""Search directories for snapshots, and read the revision of each. Changes nothing."""
+
+from __future__ import annotations
+
+import math
+import os
+import posixpath
+import shlex
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import suppress
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import Path
+
+from requorum.backups.catalog import open_backups
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, MAGIC_BYTES, format_of
+from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
+from requorum.backups.snapshot_file import SnapshotError, read_local
+from requorum.backups.stores.base import StoreError
+from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.backups.catalog import backups_location
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.state.database import read_database
+from requorum.inventory import Inventory
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.parsing.location import S3Url
+from requorum.procedures.restore.snapshots import host_files as snapshot_files
+from requorum.procedures.restore.snapshots.found import FoundSnapshot, needs_snapshot, with_snapshots
+from requorum.procedures.restore.snapshots.host_files import IGNORED, NEWEST, SnapshotFile
+from requorum.remote import Remote, RemoteError, harmless, temp_directory
+
+READ_SECONDS = 15
+"""How long the files of one directory are read. The remaining ones are listed without a revision."""
+MAX_PACKED_BYTES = 256 << 20
+"""A larger archive is listed without being fetched or unpacked."""
+BUCKET_SECONDS = 10
+"""How long a search waits for S3, including the lookups of its address and of the credentials."""
+_NEWEST_IN_BUCKET = 48
+_DEPTH = 5
+
+
+def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Iterable[Remote], runs: Path) -> Diagnosis:
+    """Return the diagnosis with the snapshots that could be restored. For any other refusal, nothing is searched.
+
+    Args:
+        remotes: The etcd hosts that the survey reached.
+        runs: The directory that contains this cluster's runs.
+    """
+    if not needs_snapshot(diagnosis):
+        return diagnosis
+    searched = [f"{inventory.backup.directory} on the reached hosts", str(_local_directory(inventory)), str(runs)]
+    stored, failure = search_bucket(inventory)
+    if isinstance(inventory.backup.to, S3Url) and not failure:
+        searched.append(str(inventory.backup.to))
+    return with_snapshots(diagnosis, [*search_backups(inventory, remotes, runs), *stored], searched, failure)
+
+
+def search_bucket(inventory: Inventory) -> tuple[list[FoundSnapshot], str]:
+    """Return the newest backups if `backup.to` is in S3, and why they could not be listed. A process asks only once."""
+    url = inventory.backup.to
+    return _search_bucket(url, inventory.cluster) if isinstance(url, S3Url) else ([], "")
+
+
+@cache
+def _search_bucket(url: S3Url, cluster: str) -> tuple[list[FoundSnapshot], str]:
+    listed: Future[list[Backup]] = Future()
+
+    def read() -> None:
+        try:
+            newest = open_backups(url, cluster, quick=True).backups(_NEWEST_IN_BUCKET)
+            listed.set_result([one for one in newest if one.has_whole_snapshot()])
+        except BaseException as error:  # noqa: BLE001  # `result` raises it
+            listed.set_exception(error)
+
+    threading.Thread(target=read, name="requorum-bucket", daemon=True).start()  # it must not delay the exit
+    try:
+        if wait([listed], BUCKET_SECONDS).done:
+            return list(map(describe_backup, listed.result())), ""
+        reason = f"there was no response within {BUCKET_SECONDS} s. `--restore {url}` waits longer, and lists them."
+    except StoreError as error:
+        reason = f"{error.strerror}. {error.advice}"
+    return [], f"The backups in {url} may be newer, but were not searched: {reason}"
+
+
+def _local_directory(inventory: Inventory) -> Path:
+    location = backups_location(inventory)
+    return location if isinstance(location, Path) else DEFAULT_DIRECTORY.absolute()
+
+
+def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) -> list[FoundSnapshot]:
+    """Return the snapshots in the hosts' backup directories, in the control node's, and in earlier runs. S3 is not asked."""
+    directory, local, hosts = str(inventory.backup.directory), _local_directory(inventory), list(remotes)
+    with ThreadPoolExecutor(max_workers=len(hosts) + 2) as pool:
+        searches = [
+            *(pool.submit(search_host, remote, directory) for remote in hosts),
+            pool.submit(search_control_node, local, inventory.cluster),
+            pool.submit(search_runs, runs),
+        ]
+    return [one for search in searches for one in search.result()]
+
+
+def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
+    """Return the snapshots below a directory on a host; none if the host does not respond."""
+    try:
+        files = snapshot_files.parse(remote.run(harmless(snapshot_files.command(directory, depth)), seconds=20).stdout)
+    except (RemoteError, ValueError):  # the refusal matters more than this list
+        return []
+    return _read_all(files, remote, time.monotonic() + READ_SECONDS)
+
+
+def search_control_node(directory: Path, cluster: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
+    """Return the cluster's backups in a local directory, and the other snapshots below it."""
+    files = _identify(_walk(directory, depth, time.monotonic() + READ_SECONDS))
+    found = _read_all(files, None, time.monotonic() + READ_SECONDS)
+    with suppress(OSError):
+        found += _in_backups(directory, cluster)
+    return found
+
+
+def find_skipped(directory: str, only: str, remote: Remote | None = None) -> list[str]:
+    """Return the files that may be damaged or unreadable snapshots, where a search found `only`. Raises RemoteError."""
+    if remote:
+        output = remote.run(harmless(snapshot_files.list_command(directory, _DEPTH)), seconds=20).stdout
+        files = {line[1:]: line[0] == "r" for line in output.split("\n") if line and line[1:] != only}
+    else:
+        paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS)
+        files = {str(path): os.access(path, os.R_OK) for path in paths if not path.samefile(only)}
+    return sorted(
+        path
+        for path, is_readable in files.items()
+        if not is_readable or snapshot_files.is_named_like_snapshot(path, only)
+    )
+
+
+def search_runs(runs: Path) -> list[FoundSnapshot]:
+    """Return the `backup/` of each run that has a snapshot or a member's data, as a restore would read it."""
+    deadline, found = time.monotonic() + READ_SECONDS, []
+    for run in reversed(_children(runs)):
+        if read := _read_all(_identify(newest_candidates(_archives_of(run))), None, deadline):
+            newest = max(read, key=lambda one: (one.revision or 0, one.has_checksum))
+            found.append(replace(newest, source=str(run / "backup")))
+    return found
+
+
+def describe_backup(backup: Backup) -> FoundSnapshot:
+    """Describe a backup's snapshot from the manifest alone."""
+    manifest = backup.manifest
+    return FoundSnapshot(
+        str(backup.location),
+        time.time() - manifest.taken_at.timestamp(),
+        manifest.contents[SNAPSHOT].size,
+        revision=manifest.revision,
+        member_ids=frozenset(int(one, 16) for one in manifest.member_ids),
+        cluster_id=manifest.cluster_id,
+        consistent_index=manifest.consistent_index,
+        is_encrypted=manifest.is_encrypted,
+    )
+
+
+def _in_backups(parent: Path, cluster: str) -> Iterator[FoundSnapshot]:
+    for backup in list_backups(parent, cluster):
+        if not backup.damage(backup.manifest.stored_name(SNAPSHOT), hashes=False):
+            found = describe_backup(backup)
+            if not found.is_encrypted:
+                with suppress(OSError, DataError):
+                    found = _with_summary(found, read_local(backup.snapshot, read_db()), found.size)
+            yield found
+
+
+def _children(directory: Path) -> list[Path]:
+    with suppress(OSError):  # it may belong to another operator
+        return sorted(directory.iterdir())
+    return []
+
+
+def _archives_of(run: Path) -> list[Path]:
+    return list(filter(is_archive, _children(run / "backup")))
+
+
+def _walk(directory: Path, depth: int, deadline: float) -> Iterator[Path]:
+    """Yield the files below a directory, except those of Requorum's backups and runs, which are listed as a whole."""
+    for path in _children(directory) if depth and time.monotonic() < deadline else ():
+        if any(fnmatchcase(path.name, pattern) for pattern in IGNORED):
+            continue
+        if os.path.isfile(path):
+            yield path
+        elif not (os.path.islink(path) or os.path.exists(path / MANIFEST) or _archives_of(path)):
+            yield from _walk(path, depth - 1, deadline)
+
+
+def _identify(paths: Iterable[Path]) -> list[SnapshotFile]:
+    """Return the most recently modified local files that may contain a snapshot. Links to one file count once."""
+    files = {}
+    for path in paths:
+        with suppress(OSError), path.open("rb") as file:
+            if found := format_of(file.read(MAGIC_BYTES)):
+                stat = path.stat()
+                files[path.resolve()] = SnapshotFile(
+                    str(path), stat.st_size, time.time() - stat.st_mtime, found != DATABASE
+                )
+    return sorted(files.values(), key=lambda one: one.age)[:NEWEST]
+
+
+def _read_all(files: Iterable[SnapshotFile], remote: Remote | None, deadline: float) -> list[FoundSnapshot]:
+    """Describe the files, except archives of other things. Packed files are read last, since they take longer."""
+    listed = []
+    for file in sorted(files, key=lambda one: one.is_packed):
+        found = FoundSnapshot(f"{remote.name}:{file.path}" if remote else file.path, file.age, file.size)
+        if time.monotonic() < deadline and not (file.is_packed and file.size > MAX_PACKED_BYTES):
+            try:
+                found = _with_summary(found, *_read(file, remote, deadline))
+            except NoSnapshotError:
+                continue
+            except (SnapshotError, DataError, RemoteError, OSError):
+                pass  # it is listed without a revision, and `--restore` gives the reason
+        listed.append(found)
+    return listed
+
+
+def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[Db, int]:
+    """Return the summary and the size of the database in a file."""
+    path = Path(file.path)
+    if not file.is_packed:
+        parent, name = posixpath.split(file.path)
+        return read_database(remote, parent, read_db(), name) if remote else read_local(path, read_db()), file.size
+    with temp_directory() as temporary:
+        if remote:  # the host may lack the program that unpacks it
+            path, seconds = temporary / "packed", max(1, math.ceil(deadline - time.monotonic()))
+            remote.fetch(f"timeout {seconds} cat {shlex.quote(file.path)}", path, seconds=seconds + 10, size=file.size)
+        unpack(path, file.path, copy := temporary / "db", deadline)
+        return read_local(copy, read_db()), copy.stat().st_size
+
+
+def _with_summary(found: FoundSnapshot, db: Db, size: int) -> FoundSnapshot:
+    if size < db.size or size % BLOCK not in (0, CHECKSUM_BYTES):
+        raise DataError("the database is truncated")
+    members = frozenset((*(member.id for member in db.members), *db.removed))
+    return replace(
+        found,
+        revision=db.revision,
+        member_ids=members,
+        has_checksum=bool(size % BLOCK),
+        consistent_index=db.consistent_index or 0,
+    )

@@ -1,0 +1,317 @@
+"""Turn the value of `--restore` into a verified snapshot on the control node. No host is changed."""
+
+from __future__ import annotations
+
+import difflib
+import re
+import shlex
+import threading
+from collections.abc import Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+
+from requorum.backups.catalog import open_backups, open_folder
+from requorum.backups.format import Backup, BackupError, LocalFolder, read_backup
+from requorum.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
+from requorum.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.backups.unpack import is_archive, read_any, read_archive, read_newest
+from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
+from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
+from requorum.parsing.location import S3Url, is_url, parse_location
+from requorum.parsing.utf8 import printable
+from requorum.problems import Problem
+from requorum.procedures.restore.snapshots.found import FoundSnapshot, list_snapshots
+from requorum.procedures.restore.snapshots.search import (
+    describe_backup,
+    find_skipped,
+    search_control_node,
+    search_host,
+    search_runs,
+)
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+from requorum.remote.watch import STALL_SECONDS, watch_read
+
+_IN_DIRECTORY = ("snapshot.db", "member/snap/db")
+"""Where the data is in a directory that a recovery or an operator has saved."""
+_SNAPSHOT_NAMES = (SNAPSHOT, SNAPSHOT + ENCRYPTED)
+_MAX_LISTED = 10
+
+Outcome = tuple[Snapshot | None, tuple[Problem, ...]]
+
+
+class SnapshotSource:
+    """Reads one snapshot in the background, and keeps any temporary copy of it until `close`."""
+
+    def __init__(
+        self,
+        text: str,
+        cluster: str,
+        remotes: Mapping[str, Remote],
+        *,
+        is_upload: bool = False,
+        identities: Sequence[Path] = (),
+    ) -> None:
+        """`text` is the value of `--restore`, `cluster` the inventory's name, and `remotes` are its hosts.
+
+        With `is_upload`, `text` names the copy that an unfinished restore has put on a host.
+        `identities` are the files with private keys. They are read only if the snapshot is encrypted.
+        """
+        self.backup: Backup | None = None
+        """The backup that the snapshot is from, if any. It is set once there is a result."""
+        self._is_upload, self._identities = is_upload, identities
+        self._text, self._cluster, self._remotes = text, cluster, remotes
+        self._cleanup = ExitStack()
+        self._outcome: Future[Outcome] = Future()
+        # A daemon thread, so that Ctrl-C does not have to wait for a download.
+        threading.Thread(target=self._run, name="requorum-snapshot", daemon=True).start()
+
+    def result(self) -> Outcome:
+        """Wait, then return the snapshot, or None and the reason. Raises LocalDiskFullError."""
+        return self._outcome.result()
+
+    def close(self) -> None:
+        """Remove the temporary copy."""
+        self._cleanup.close()
+
+    def _run(self) -> None:
+        try:
+            self._outcome.set_result((self._read(), ()))
+        except SnapshotError as error:
+            self.close()
+            self._outcome.set_result((None, (error.problem,)))
+        except BaseException as error:  # noqa: BLE001  # `result` raises it
+            self._outcome.set_exception(error)
+
+    @cached_property
+    def _temporary(self) -> Path:
+        return self._cleanup.enter_context(temp_directory())
+
+    def _read(self) -> Snapshot:
+        host, colon, path = self._text.partition(":")
+        with ExitStack() as on_error:
+            on_error.push(self._cleanup)  # the temporary directory explains an OSError as a full disk
+            if is_url(self._text) and isinstance(url := parse_location(self._text), S3Url):
+                snapshot = self._from_bucket(url)
+            elif colon and host in self._remotes:
+                snapshot = self._from_host(host, path)
+            else:
+                snapshot = self._from_control_node()
+            on_error.pop_all()
+        return snapshot
+
+    def _from_control_node(self) -> Snapshot:
+        path = Path(self._text)
+        try:
+            if not path.exists():
+                raise self._not_found()
+            if path.name == MANIFEST or (path.name in _SNAPSHOT_NAMES and _is_backup(path.parent)):
+                path = path.parent
+            if is_backup := path.is_dir() and (path / MANIFEST).exists():
+                archives = []
+            elif path.is_dir():
+                archives = _archives_in(path)
+                path = archives[0] if archives else self._snapshot_in(path)
+            elif path.is_file():
+                archives = []
+            else:
+                summary = f"{path} is not a regular file. A snapshot is read more than once, so it cannot be a pipe."
+                raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
+            for file in () if is_backup else archives or [path]:
+                file.open("rb").close()
+        except OSError as error:
+            raise unreadable(str(error.filename or path), error) from None
+        if is_backup:
+            return self._from_backup(load_backup(LocalFolder(path)))
+        if archives:
+            return read_newest(archives, self._temporary)
+        if is_archive(path):
+            return read_archive(path, self._temporary)
+        return self._read_file(path, str(path))
+
+    def _read_file(self, path: Path, label: str) -> Snapshot:
+        """Read a file that may be encrypted or packed."""
+        with reading(label), path.open("rb") as file:
+            is_encrypted, modified = file.read(len(AGE_MAGIC)) == AGE_MAGIC, path.stat().st_mtime
+        if is_encrypted:
+            copy_plain(LocalFolder(path.parent), path.name, self._plain, self._identities, label=label)
+            path = self._plain
+        return replace(read_any(path, label, lambda: self._temporary), modified_at=modified)
+
+    @cached_property
+    def _plain(self) -> Path:
+        """Where a downloaded or decrypted file is kept."""
+        (directory := self._temporary / "plain").mkdir()
+        return directory / SNAPSHOT
+
+    def _from_bucket(self, url: S3Url) -> Snapshot:
+        is_part = url.name in (MANIFEST, *_SNAPSHOT_NAMES)
+        with reading(url):
+            folder = open_folder(url.parent if is_part else url)
+            names = folder.names()
+        if MANIFEST in names:
+            return self._from_backup(load_backup(folder))
+        with reading(url):
+            if not is_part and (names or not url.key):
+                raise self._no_backup_at(url, names)
+            folder = open_folder(url.parent)
+        copy_plain(folder, url.name, self._plain, self._identities)
+        return replace(read_any(self._plain, str(url), lambda: self._temporary), modified_at=None)
+
+    def _no_backup_at(self, url: S3Url, names: Sequence[str]) -> SnapshotError:
+        if backups := [
+            one for one in open_backups(url, self._cluster).backups(_MAX_LISTED) if one.has_whole_snapshot()
+        ]:
+            return _no_single_snapshot(str(url), "", list(map(describe_backup, backups)))
+        summary = f"{url} has no {MANIFEST}, and contains no complete backup of the cluster {self._cluster}."
+        listed = "".join(f"\n  {url / printable(name)}" for name in names[-_MAX_LISTED:])
+        remedy = "Name a backup or a snapshot file." + (f" The last names there are:{listed}" if names else "")
+        return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
+
+    def _not_found(self) -> SnapshotError:
+        summary, remedy = f"{self._text} does not exist on the control node.", SOURCES
+        if found := re.fullmatch(r"(?:[^/:@]+@)?([^/:]+):(.+)", self._text):
+            short = [name for name in self._remotes if name.partition(".")[0] == found[1]]
+            near = short or difflib.get_close_matches(found[1], self._remotes, n=1)
+            summary += f" {self._text.partition(':')[0]} is not the name of a host in the inventory either."
+            remedy = f"In HOST:PATH, use one of these names: {', '.join(self._remotes)}."
+            remedy += f"\n--restore {shlex.quote(f'{near[0]}:{found[2]}')}" if near else ""
+        return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
+
+    def _snapshot_in(self, directory: Path) -> Path:
+        """Return the data in a directory that is not a backup. Raises SnapshotError, which lists what could be meant."""
+        for name in _IN_DIRECTORY:
+            if (directory / name).is_file():
+                return directory / name
+        found = [*search_control_node(directory, self._cluster), *search_runs(directory)]
+        # Requorum adds to its own directories of backups and runs, so one of those must be named even if it is alone.
+        if len(found) == 1 and Path(found[0].source).is_file():
+            _require_none_skipped(str(directory), found[0].source)
+            return Path(found[0].source)
+        raise _no_single_snapshot(str(directory), "", found)
+
+    def _from_backup(self, backup: Backup) -> Snapshot:
+        manifest, stored = backup.manifest, backup.manifest.stored_name(SNAPSHOT)
+        self.backup, label = backup, str(backup.location / stored)
+        if manifest.is_encrypted or not backup.is_local:
+            copy_from_backup(backup, SNAPSHOT, self._plain, self._identities)
+            snapshot = replace(read_file(self._plain, label), modified_at=None)
+        elif damage := backup.damage(SNAPSHOT, hashes=False):
+            raise SnapshotError(Problem("snapshot-damaged", "", damage[0], ANOTHER_COPY))
+        else:
+            snapshot = read_file(backup.snapshot, label)
+        if snapshot.sha256 != manifest.contents[SNAPSHOT].sha256:
+            raise damaged(label, f"it does not have the SHA-256 that {MANIFEST} lists")
+        others = [name for name in manifest.files if name != stored]
+        damage = backup.damage(*others, hashes=backup.is_local) if others else []
+        notes = [f"{text} A restore does not use that file." for text in damage]
+        if manifest.cluster != self._cluster:
+            notes.append(
+                f"This is a backup of the cluster {manifest.cluster}, and the inventory describes {self._cluster}."
+            )
+        taken_at = manifest.taken_at.timestamp()
+        return replace(snapshot, taken_at=taken_at, v2_keys=manifest.v2_keys, notes=(*notes, *snapshot.notes))
+
+    def _from_host(self, host: str, path: str) -> Snapshot:
+        if not path.startswith("/"):
+            summary = f"The path in {self._text} is not absolute."
+            raise SnapshotError(Problem("snapshot-not-found", host, summary, "Give the full path after the colon."))
+        remote = self._remotes[host]
+        try:
+            remote.connect_patiently()
+            size, modified, path = _locate(remote, path)
+            copy = self._temporary / "fetched" / "snapshot.db"
+            copy.parent.mkdir()
+            remote.fetch(
+                watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}"),
+                copy,
+                seconds=STALL_SECONDS,
+                size=size,
+            )
+        except LocalDiskFullError:
+            raise
+        except RemoteError as error:
+            summary = f"{path} cannot be fetched. Expected {error.expected}; found: {error.found}"
+            remedy = f"{error.advice}\nIf you have a copy of the file, give that to `--restore`."
+            raise SnapshotError(Problem("snapshot-unreadable", host, summary, remedy)) from None
+        snapshot = self._read_file(copy, f"{host}:{path}")
+        snapshot = replace(snapshot, modified_at=modified, origin_host=host)
+        if not copy.samefile(snapshot.local_path):  # it was packed
+            copy.unlink()
+            return snapshot
+        if self._is_upload:
+            return snapshot
+        original = PurePosixPath(path)
+        if snapshot.path_in(original.parent) == original:
+            kept = original.with_name(original.name.replace(UPLOAD_PREFIX, "snapshot-"))
+            summary = (
+                f"{path} is the temporary copy of a restore, which is removed when that restore ends or is aborted."
+            )
+            remedy = f"Copy it on this host, and restore the copy:\ncp -p {shlex.quote(path)} {shlex.quote(str(kept))}"
+            raise SnapshotError(Problem("snapshot-temporary", host, summary, remedy))
+        return replace(snapshot, origin_path=path)
+
+
+def _no_single_snapshot(directory: str, host: str, found: Sequence[FoundSnapshot]) -> SnapshotError:
+    if not found:
+        summary = f"No snapshot and no member's database was found in the directory {directory}."
+        return SnapshotError(Problem("snapshot-not-found", host, summary, SOURCES))
+    text, best = list_snapshots(found)
+    summary = f"The directory {directory} is a collection of snapshots or backups, and you must choose one."
+    remedy = f"{text}\nName one of them, such as:\n--restore {shlex.quote((best or found[0]).source)}"
+    return SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
+
+
+def _require_none_skipped(directory: str, only: str, remote: Remote | None = None) -> None:
+    """Raise SnapshotError if the only snapshot that was recognized in a directory may not be the newest."""
+    if skipped := find_skipped(directory, only, remote):
+        host, source = (remote.name, f"{remote.name}:{only}") if remote else ("", only)
+        names = ", ".join(map(printable, skipped[:_MAX_LISTED]))
+        names += f" and {len(skipped) - _MAX_LISTED} more" if len(skipped) > _MAX_LISTED else ""
+        summary = f"Files in {directory} that may be newer snapshots are damaged, empty or unreadable: {names}."
+        remedy = (
+            f"Check those files. To restore the one snapshot that was found, name it:\n--restore {shlex.quote(source)}"
+        )
+        raise SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
+
+
+def _is_backup(directory: Path) -> bool:
+    try:
+        read_backup(directory)
+    except BackupError:
+        return False
+    return True
+
+
+def _archives_in(directory: Path) -> list[Path]:
+    """Return the archives with v3 data in a run's directory, or in its `backup` directory."""
+    inner = directory / "backup"
+    return sorted(filter(is_archive, (inner if inner.is_dir() else directory).iterdir()))
+
+
+def _locate(remote: Remote, path: str) -> tuple[int, float, str]:
+    """Return the size, modification time and path of the file that a path on a host stands for."""
+    script = f"""path={shlex.quote(path.rstrip("/") or "/")}
+for name in {" ".join(_IN_DIRECTORY)}; do [ ! -f "$path/$name" ] || path=$path/$name; done
+status=$(stat -L -c '%s %Y' -- "$path") || exit 1
+[ ! -d "$path" ] || exit 0
+[ -f "$path" ] || {{ echo "$path is neither a file nor a directory" >&2; exit 1; }}
+printf '%s %s' "$status" "$path\""""
+    result = remote.run(harmless(script))
+    if result.exit != 0:
+        reason = result.stderr.strip().rpartition(": ")[2]
+        summary = f"{path} cannot be used as a snapshot: {reason}."
+        raise SnapshotError(
+            Problem("snapshot-not-found", remote.name, summary, f"Check the path on this host. {SOURCES}")
+        )
+    if not result.stdout:
+        inside = search_host(remote, path)
+        if len(inside) != 1:
+            raise _no_single_snapshot(path, remote.name, inside)
+        only = inside[0].source.partition(":")[2]
+        _require_none_skipped(path, only, remote)
+        return _locate(remote, only)
+    size, modified, found = result.stdout.split(" ", 2)
+    return int(size), float(modified), found

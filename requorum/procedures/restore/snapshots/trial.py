@@ -1,0 +1,322 @@
+"""Put the snapshot on the hosts of a restore, and verify that their own etcd starts on it.
+
+This is a precondition. If it fails, whatever it has put on a host is removed again.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import PurePosixPath
+from shlex import quote
+
+from requorum.audit.text import size
+from requorum.backups.snapshot_file import SnapshotError, unreadable
+from requorum.changes import sandbox
+from requorum.changes.backup import DIGEST
+from requorum.changes.snapshot_trial import trial_script
+from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
+from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts.deployment.runtime import TOOLS
+from requorum.facts.host import HostFacts
+from requorum.facts.machine import system as machine
+from requorum.facts.restore import has_restored_data
+from requorum.problems import Problem
+from requorum.procedures.restore.versions import check_not_newer, check_restore_tool
+from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote.recording import recorded_errors
+from requorum.remote.watch import STALL_SECONDS
+from requorum.runtimes.image_tools import RemoveTools
+from requorum.runtimes.registry import runtime_of
+
+SANDBOX_EXTRA = 200_000_000
+"""What the sandbox needs apart from the database: two WAL segments, and room to grow."""
+
+_STACK_TRACE = re.compile(r',"stacktrace":"[^"]*"')
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """The state of a host's backup directory before the upload."""
+
+    has_file: bool
+    """The snapshot is already there, with the right hash."""
+    free: int
+    """In bytes, counting what a killed upload has left as free."""
+    missing_directories: int
+    """How many of the last directories of the path do not exist."""
+
+
+@dataclass(frozen=True)
+class Upload:
+    """The copy of a snapshot on one host."""
+
+    remote: Remote
+    snapshot: Snapshot
+    directory: PurePosixPath
+
+    @property
+    def path(self) -> PurePosixPath:
+        """Where the host has the file."""
+        return self.snapshot.path_in(self.directory)
+
+    @property
+    def _preamble(self) -> str:
+        return f"""set -o pipefail
+{DIGEST}
+directory={quote(str(self.directory))} file={quote(str(self.path))} expected={self.snapshot.sha256}"""
+
+    def inspect(self) -> Destination:
+        """Read the state of the backup directory. Raises SnapshotError and RemoteError."""
+        script = f"""#: look for the snapshot, and measure the free space for it
+{self._preamble}
+there=0 missing=0 left=0
+[ ! -f "$file" ] || [ "$(rq_watch_read "Verify the snapshot" {self.snapshot.size} digest < "$file")" != $expected ] || there=1
+[ ! -f "$file.part" ] || left=$(stat -c %s "$file.part")
+while [ ! -d "$directory" ]; do directory=$(dirname "$directory") missing=$((missing + 1)); done
+free=$(df -P -B1 "$directory" | awk 'NR == 2 {{print $(NF - 2)}}') || exit 1
+echo $there $((free + left)) $missing"""
+        result = self.remote.run(harmless(script), seconds=STALL_SECONDS)
+        if result.exit != 0:
+            raise self._failure(result.stderr)
+        there, free, missing = map(int, result.stdout.split())
+        return Destination(bool(there), free, missing)
+
+    def send(self) -> None:
+        """Copy the snapshot to the host. The host that it came from copies its own file. Raises SnapshotError and RemoteError."""
+        snapshot = self.snapshot
+        has_own_file = snapshot.origin_host == self.remote.name and snapshot.origin_path
+        if has_own_file and not self._receive(snapshot.origin_path):
+            return
+        # The host's own file may have been replaced since it was read, as a nightly snapshot is.
+        if error := self._receive(""):
+            raise self._failure(error)
+
+    def _receive(self, source: str) -> str:
+        """Write the file from a path on the host, or else from the control node. Return the error; empty on success."""
+        # Every run hashes a file that it finds, and sends a damaged one again. Only a replay's result has no other copy.
+        sync = ' && sync "$file" "$directory"' if self.snapshot.replayed else ""
+        script = harmless(f"""#: write the snapshot, verify it, and give it its name
+{self._preamble}
+trap 'rm -f "$file.part"' EXIT
+trap 'exit 1' HUP INT TERM PIPE
+mkdir -p "$directory" && rm -f "$file.part" || exit 1
+receive() {{ tee "$file.part" {f"< {quote(source)} " if source else ""}| digest; }}
+found=$(umask 077; rq_watch_size "Upload the snapshot" {self.snapshot.size} "$file.part" receive) || exit 1
+[ "$found" = $expected ] || {{
+  echo "expected the SHA-256 $expected, found $found in $(stat -c %s "$file.part") bytes" >&2; exit 1; }}
+mv -fT "$file.part" "$file"{sync}""")
+        try:
+            with open(self.snapshot.local_path, "rb") as file:
+                result = self.remote.run(script, seconds=STALL_SECONDS, file=None if source else file)
+        except OSError as error:
+            raise unreadable(self.snapshot.label, error) from None
+        return "" if result.exit == 0 else result.stderr.strip() or f"exit code {result.exit}"
+
+    def remove(self, before: Destination) -> bool:
+        """Remove the copy and the directories that were made for it. Return whether that succeeded."""
+        made = [self.directory, *self.directory.parents][: before.missing_directories]
+        files = [f"{self.path}.part"] + [str(self.path)] * (not before.has_file)
+        lines = [
+            f"rm -f {' '.join(map(quote, files))} || exit 1",
+            *(f"rmdir {quote(str(one))}" for one in made),
+            "exit 0",
+        ]
+        with suppress(RemoteError):
+            return self.remote.run(harmless("\n".join(lines)), seconds=120).exit == 0
+        return False
+
+    def _failure(self, error: str) -> SnapshotError:
+        summary = f"The snapshot could not be copied to {self.path}: {recorded_errors(error).strip()[-500:]}"
+        remedy = "Check that directory's disk (df -h, dmesg), and that nothing writes to the snapshot. Then rerun."
+        return SnapshotError(Problem("snapshot-upload-failed", self.remote.name, summary, remedy))
+
+
+def distribute_snapshot(run: Run) -> tuple[list[Problem], list[str]]:
+    """Copy the snapshot to every host that still needs it, all at once, and start it in a sandbox.
+
+    One host of each combination of etcd and restore tool runs a sandbox. Unless the run is a recovery, only the free
+    space is checked.
+
+    Returns:
+        The problems, and notes for the report.
+    """
+    if (snapshot := run.current_diagnosis.snapshot) is None:
+        raise RuntimeError("this run has no snapshot")
+    hosts = [facts for name in run.hosts(Role.RESTORED) if not has_restored_data(facts := run.reached[name])]
+    return _Distribution(run, snapshot, hosts).carry_out()
+
+
+def _trial_hosts(hosts: Iterable[HostFacts], origin: str) -> set[str]:
+    """Return one host for each set of programs. The snapshot's own host is preferred, since it has the file first."""
+    chosen: dict[tuple[str, ...], str] = {}
+    for facts in sorted(hosts, key=lambda facts: facts.name != origin):
+        machine = facts.machine
+        programs = (facts.image, machine.etcd_version, machine.etcdctl_version, machine.etcdutl_version)
+        chosen.setdefault(programs, facts.name)
+    return set(chosen.values())
+
+
+@dataclass
+class _Distribution:
+    run: Run
+    snapshot: Snapshot
+    hosts: Sequence[HostFacts]
+    notes: list[str] = field(default_factory=list)
+    before: dict[str, Destination] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.tried = _trial_hosts(self.hosts, self.snapshot.origin_host)
+
+    @property
+    def directory(self) -> PurePosixPath:
+        return self.run.inventory.backup.directory
+
+    def carry_out(self) -> tuple[list[Problem], list[str]]:
+        tried = (facts for facts in self.hosts if facts.name in self.tried)
+        problems = [problem for facts in tried for problem in check_sandbox(facts, "tests the snapshot")]
+        if problems := problems + self._on_all(self._check_space):
+            return problems, []
+        if self.run.mode != "recovery":
+            return [], ["A recovery copies the snapshot to the hosts, and starts it in a sandbox before any change."]
+        if problems := self._on_all(self._put_and_try):
+            problems += self._on_all(self._remove)
+        return problems, sorted(self.notes)
+
+    def _on_all(self, work: Callable[[HostFacts], list[Problem]]) -> list[Problem]:
+        def guarded(facts: HostFacts) -> list[Problem]:
+            try:
+                return work(facts)
+            except SnapshotError as error:
+                return [error.problem]
+            except RemoteError as error:
+                summary = f"The snapshot could not be copied to this host or started there: {error.found}"
+                return [Problem("snapshot-upload-failed", facts.name, summary, error.advice)]
+
+        pool = ThreadPoolExecutor(max_workers=max(1, len(self.hosts)))
+        try:
+            return [problem for found in pool.map(guarded, self.hosts) for problem in found]
+        finally:
+            pool.shutdown(wait=False)  # Ctrl-C must not wait for the uploads
+
+    def _upload(self, facts: HostFacts) -> Upload:
+        return Upload(self.run.remotes[facts.name], self.snapshot, self.directory)
+
+    def _check_space(self, facts: HostFacts) -> list[Problem]:
+        found = self.before[facts.name] = self._upload(facts).inspect()
+        needed = 0 if found.has_file else self.snapshot.size
+        needed += self.snapshot.size + SANDBOX_EXTRA if facts.name in self.tried else 0
+        if found.free >= needed:
+            return []
+        purpose = "the snapshot and the sandbox that tests it" if facts.name in self.tried else "the snapshot"
+        summary = f"{self.directory} has {size(found.free)} free, and needs {size(needed)} for {purpose}."
+        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
+        return [Problem("snapshot-no-space", facts.name, summary, remedy)]
+
+    def _put_and_try(self, facts: HostFacts) -> list[Problem]:
+        if not self.before[facts.name].has_file:
+            self._upload(facts).send()
+        if facts.name not in self.tried:
+            return []
+        with sandbox_programs(self.run.remotes[facts.name], facts) as (current, adapt):
+            bump = self.run.bump
+            problems = check_restore_tool(current, bumps=bool(bump and bump.amount))
+            return check_not_newer(self.snapshot, [current]) or problems or self._try(current, adapt)
+
+    def _try(self, facts: HostFacts, adapt: Callable[[str], str]) -> list[Problem]:
+        snapshot, version = self.snapshot, facts.machine.etcd_version
+        if problems := start_in_sandbox(self._upload(facts), facts, adapt):
+            return problems
+        self.notes.append(
+            f"etcd {version} on {facts.name} started on the snapshot in a sandbox, "
+            f"and served {snapshot.key_count} keys at revision {snapshot.revision}."
+        )
+        return []
+
+    def _remove(self, facts: HostFacts) -> list[Problem]:
+        upload = self._upload(facts)
+        if upload.remove(self.before[facts.name]):
+            return []
+        summary = f"The copy of the snapshot could not be removed: {upload.path}"
+        return [
+            Problem("snapshot-upload-failed", facts.name, summary, "Remove it, unless you will rerun this restore.")
+        ]
+
+
+def start_in_sandbox(
+    upload: Upload, facts: HostFacts, adapt: Callable[[str], str], *, is_locked: bool = True
+) -> list[Problem]:
+    """Return a problem unless etcd starts on an uploaded snapshot and serves its keys. Raises RemoteError."""
+    snapshot, version = upload.snapshot, facts.machine.etcd_version
+    loading = snapshot.size // LOAD_BYTES_PER_SECOND
+    scratch = str(upload.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
+    script = trial_script(snapshot, str(upload.path), scratch, facts.conf.data_dir, version, loading)
+    if not is_locked:  # The member is serving, so the kernel must kill the sandbox first.
+        script = script.replace("\n", "\necho 1000 > /proc/self/oom_score_adj\n", 1)
+    result = upload.remote.run(adapt(script), seconds=2 * (sandbox.SECONDS + loading) + 60, change=is_locked)
+    failure = result.stderr.strip() or f"exit code {result.exit}"
+    if error := failure if result.exit != 0 else _describe_difference(result.stdout, snapshot):
+        reason = recorded_errors(_STACK_TRACE.sub("", error)).strip()[:1500]
+        summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{reason}"
+        remedy = "If the message points to this host, correct that and rerun. Otherwise restore another snapshot."
+        return [Problem("snapshot-rejected", facts.name, summary, remedy)]
+    return []
+
+
+def _describe_difference(answer: str, snapshot: Snapshot) -> str:
+    """Return how the sandbox's response differs from the snapshot; empty if it does not."""
+    try:
+        count = int(json.loads(answer).get("count", 0))
+    except (ValueError, AttributeError, TypeError):
+        return "The sandbox's response is not a list of keys."
+    return (
+        ""
+        if count == snapshot.key_count
+        else f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
+    )
+
+
+SANDBOX_TOOLS = f"{TOOLS}-sandbox"
+
+
+def _relocate(script: str, tools: str = SANDBOX_TOOLS) -> str:
+    """Return a script that finds in `tools` what it would otherwise find in TOOLS."""
+    return script.replace(TOOLS, tools)
+
+
+@contextmanager
+def sandbox_programs(
+    remote: Remote, facts: HostFacts, *, is_locked: bool = True
+) -> Iterator[tuple[HostFacts, Callable[[str], str]]]:
+    """Yield the facts with the versions that a restore will use, and a function that makes a script use those programs.
+
+    Raises SnapshotError and RemoteError.
+    """
+    extract = runtime_of(facts).extract_tools(facts)
+    if extract is None or remote.run(harmless(extract.test())).exit == 0:
+        yield facts, str
+        return
+    relocate = (
+        _relocate if is_locked else partial(_relocate, tools=f"{TOOLS}-verify")
+    )  # A recovery may begin meanwhile.
+    try:
+        result = remote.run(relocate(extract.script()), seconds=extract.seconds + 30, change=is_locked)
+        if result.exit == 0:
+            result = remote.run(harmless(relocate(machine.VERSIONS_COMMAND)))
+        if result.exit != 0:
+            error = recorded_errors(result.stderr).strip()[-500:]
+            summary = f"The snapshot cannot be tested, because the image's etcd is not available: {error}"
+            remedy = f"Make sure that the container runtime can pull the image {facts.image}, then rerun."
+            raise SnapshotError(Problem("etcd-missing", facts.name, summary, remedy))
+        yield replace(facts, machine=machine.parse_versions(result.stdout, facts.machine)), relocate
+    finally:
+        with suppress(RemoteError):
+            remote.run(harmless(relocate(RemoveTools(facts.name).script())), seconds=60)

@@ -1,0 +1,1 @@
+"""The undelete: write deleted keys back into a running cluster."""

@@ -1,0 +1,192 @@
+"""The backups on the control node: their manifest, `--keep`, the check of their age, and the search in an outage."""
+
+from __future__ import annotations
+
+import gzip
+import os
+import re
+import time
+from dataclasses import replace
+from datetime import datetime, timedelta, timezone
+from pathlib import Path, PurePosixPath
+
+import pytest
+
+from requorum.backups.catalog import Pruned, prune
+from requorum.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
+from requorum.backups.stores.directory import DirectoryStore
+from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.engine.backups.catalog import inspect_newest_backup
+from requorum.inventory import Backup as Settings
+from requorum.inventory import Inventory, load
+from requorum.procedures.restore.snapshots.search import suggest_snapshots
+from tests.unit import builders
+from tests.unit.builders import emptied, healthy, survey
+from tests.unit.facts.samples import Sample
+from tests.unit.local_shell import LocalShell
+
+
+def saved(parent: Path, hours: float, cluster: str = "prod", hosts: str = "ab", **fields: object) -> Backup:
+    """Publish a backup that is `hours` old."""
+    part = parent / "new.part"
+    part.mkdir(parents=True)
+    for name in ("snapshot.db", *(f"{host}-config.tar.gz" for host in hosts)):
+        (part / name).write_text(name)
+    taken_at = datetime.now(timezone.utc).replace(microsecond=0) - timedelta(hours=hours)
+    files = {path.name: SavedFile.of(path) for path in part.iterdir()}
+    manifest = Manifest(cluster, "c1", taken_at, "a", "3.5.16", 100, 7, files)
+    return DirectoryStore(parent, cluster).publish(part, replace(manifest, **fields))
+
+
+def inventory(**settings: object) -> Inventory:
+    return replace(builders.inventory(), backup=Settings(**settings))
+
+
+def test_the_manifest_is_read_back(tmp_path: Path) -> None:
+    backup = saved(tmp_path, 1, missing={"c": "no route"}, v2_keys=3)
+    assert read_backup(backup.directory) == backup
+    with pytest.raises(BackupError, match="unfinished"):
+        read_backup(backup.directory.rename(f"{backup.directory}.part"))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ('"format": 1', '"format": 3', "has format 3"),
+        ('"format": 1', '"format": 2', "does not agree with format 2"),
+        ("requorum-backup", "other", "was not written by"),
+        ('"revision": 100', '"revision": "x"', "is damaged"),
+        ('"keys"', '"k"', "is missing"),
+        ("a-config", "../a-config", "plain file names"),
+        ("{", "", "is damaged"),
+    ],
+)
+def test_a_wrong_manifest_is_refused(tmp_path: Path, old: str, new: str, message: str) -> None:
+    path = saved(tmp_path, 1).directory / "manifest.json"
+    path.write_text(path.read_text().replace(old, new))
+    with pytest.raises(BackupError, match=message):
+        read_backup(path.parent)
+    assert list_backups(tmp_path, "prod") == []
+
+
+def test_keep_removes_only_older_backups_of_the_cluster(tmp_path: Path) -> None:
+    oldest, old, new = saved(tmp_path, 9), saved(tmp_path, 2), saved(tmp_path, 0)
+    saved(tmp_path, 1).snapshot.unlink()  # a damaged backup does not count as one of those to keep
+    saved(tmp_path, -5)
+    saved(tmp_path, 20, cluster="prod-2")
+    saved(tmp_path, 21).directory.rename(tmp_path / "before-upgrade")
+    (tmp_path / "prod-20200101T000000Z").mkdir()
+    before = set(tmp_path.iterdir())
+    assert prune(DirectoryStore(tmp_path, "prod"), new, 2) == Pruned([oldest.directory])
+    assert set(tmp_path.iterdir()) == before - {oldest.directory}
+    assert old.damage() == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason", "count"),
+    [
+        ({"revision": 1}, "revision 100 is higher", 2),
+        ({"cluster_id": "c2"}, "it is of cluster c1", 2),
+        ({"hosts": "a", "missing": {"b": "no route"}}, "last saved configuration of b", 1),
+    ],
+)
+def test_keep_spares_what_the_new_backup_does_not_replace(
+    tmp_path: Path, fields: dict, reason: str, count: int
+) -> None:
+    older = [saved(tmp_path, 1), saved(tmp_path, 2)]
+    new = saved(tmp_path, 0, **fields)
+    notes = prune(DirectoryStore(tmp_path, "prod"), new, 1).warnings
+    assert list_backups(tmp_path, "prod") == [new, *older[:count]]
+    assert reason in notes[0]
+
+
+def test_keep_spares_an_operators_file(tmp_path: Path) -> None:
+    (saved(tmp_path, 1).directory / "notes.txt").touch()
+    assert prune(DirectoryStore(tmp_path, "prod"), saved(tmp_path, 0), 1).removed == []
+
+
+def codes(given: Inventory) -> list[str]:
+    return [problem.code for problem in inspect_newest_backup(given)[0]]
+
+
+def test_the_check_fails_only_if_backups_are_expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert (codes(inventory()), codes(inventory(max_age=60))) == ([], ["backup-missing"])
+    backup = saved(tmp_path / "backups", 72)
+    problems, [note] = inspect_newest_backup(inventory())
+    assert problems == []
+    assert f"is 3 days old: {backup.directory}" in note
+    assert (codes(inventory(max_age=73 * 3600)), codes(inventory(max_age=71 * 3600))) == ([], ["backup-too-old"])
+    backup.snapshot.write_text("snapshot.dB")
+    assert (codes(inventory()), codes(inventory(to=tmp_path / "backups"))) == ([], ["backup-unusable"])
+
+
+def test_the_check_distrusts_missing_v2_data_and_the_future(tmp_path: Path) -> None:
+    saved(tmp_path, -48, v2_error="no sandbox")
+    assert codes(inventory(to=tmp_path, max_age=3600)) == ["backup-unusable", "backup-too-old"]
+
+
+def test_the_inventory_keys(tmp_path: Path) -> None:
+    path = tmp_path / "prod.yaml"
+    path.write_text(
+        "cluster: prod\netcd: {hosts: {a.example.com: {address: 192.0.2.1}}}\nbackup: {to: b, max_age: 26h}\n"
+    )
+    assert load(path).backup == Settings(to=tmp_path / "b", max_age=26 * 3600)
+
+
+class FakeRemote(LocalShell):
+    name = "etcd-0"
+
+
+def write(path: Path, content: bytes, hours: float) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
+    os.utime(path, (time.time() - hours * 3600 - 5,) * 2)
+    return path
+
+
+def suggested(tmp_path: Path, remote: FakeRemote, found: Diagnosis | None = None) -> Diagnosis:
+    given = inventory(directory=PurePosixPath(tmp_path / "host"), to=tmp_path / "to")
+    found = found or diagnose(given, survey(emptied(0), emptied(1), emptied(2)))
+    return suggest_snapshots(found, given, [remote], tmp_path / "runs")
+
+
+def test_the_refusal_lists_snapshots_and_restores_the_newest_with_a_checksum(tmp_path: Path) -> None:
+    snapshot = Sample("3.4.23").snapshot()
+    copy = write(tmp_path / "host/etcd-data-1/member/snap/db", snapshot[:-32], 1)
+    nightly = write(tmp_path / "host/last night", snapshot, 2)
+    backup, loose = saved(tmp_path / "to", 96), write(tmp_path / "to/manual.db", snapshot, 4)
+    run = write(tmp_path / "runs/r1/backup/a-snapshot-after.tar.gz", gzip.compress(snapshot), 72).parent
+    for ignored in ("x.db.part", "requorum-backup.abcdef/snapshot.db", "etcd-restore-1.db"):
+        write(tmp_path / "host" / ignored, snapshot, 0)
+    write(tmp_path / "host/other.db", bytes(len(snapshot)), 0)
+    write(tmp_path / "runs/r2/backup/a-config.tar.gz", b"x", 0)
+    found = suggested(tmp_path, FakeRemote())
+    [remedy] = [problem.remedy for problem in found.problems if problem.code == "no-usable-data"]
+    *rows, command = [
+        line.strip() for line in remedy.partition("revision first")[2].splitlines() if line.startswith("  ")
+    ]
+    assert [re.sub(r"revision \d+, | ago.*", "", row) for row in rows] == [
+        f"etcd-0:{nightly} (file modified 2 h 00 min",
+        f"{loose} (file modified 4 h 00 min",
+        f"{run} (file modified 3 days",
+        f"etcd-0:{copy} (file modified 1 h 00 min",
+        f"{backup.directory} (taken 4 days",
+    ]
+    assert command.endswith(f"--restore 'etcd-0:{nightly}'")
+    assert remedy in found.advice
+
+
+def test_the_refusal_warns_of_a_backup_of_an_emptied_cluster(tmp_path: Path) -> None:
+    real = saved(tmp_path / "to", 2)
+    saved(tmp_path / "to", 1, revision=1)
+    assert f"lower revision than {real.directory}" in "".join(suggested(tmp_path, FakeRemote()).advice)
+
+
+def test_the_refusal_says_where_nothing_was_found(tmp_path: Path) -> None:
+    assert f"No snapshot was found in {tmp_path}/host" in "".join(suggested(tmp_path, FakeRemote()).advice)
+
+
+def test_no_other_verdict_searches(tmp_path: Path) -> None:
+    remote, found = FakeRemote(), diagnose(builders.inventory(), survey(healthy(0), healthy(1), healthy(2)))
+    assert (suggested(tmp_path, remote, found), remote.asked) == (found, [])

@@ -1,0 +1,49 @@
+"""The order of the snapshots that a search finds, and its limits."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from requorum.etcd.storage.backend import read_image
+from requorum.procedures.restore.snapshots import search as find_snapshots
+from requorum.procedures.restore.snapshots.found import FoundSnapshot, list_snapshots
+from tests.unit.procedures.backup.test_catalog import FakeRemote, suggested, write
+from tests.unit.procedures.restore.test_source import GOOD, PACKERS
+
+REVISION = read_image(GOOD).revision
+LATER = GOOD.replace(*(number.to_bytes(8, "big") + b"_" for number in (REVISION, REVISION + 9)))
+
+
+@pytest.mark.parametrize("place", ["host", "to"])
+@pytest.mark.parametrize("name", ["a.db", *PACKERS])
+def test_an_old_snapshot_that_was_just_copied_is_not_the_newest(tmp_path: Path, place: str, name: str) -> None:
+    pack = PACKERS.get(name, bytes)
+    copied = write(tmp_path / place / name, pack(GOOD), 0)
+    newest = write(tmp_path / place / "nightly" / name, pack(LATER), 5)
+    write(tmp_path / place / "unrelated", pack(b"text"), 0)
+    [advice] = [text for text in suggested(tmp_path, FakeRemote()).advice if "highest revision" in text]
+    assert advice.index(f"{newest} (revision {REVISION + 9}, file modified 5 h") < advice.index(f"{copied} (revision")
+    assert advice.endswith(str(newest))
+    assert "unrelated" not in advice
+
+
+def test_revisions_of_different_histories_are_not_compared() -> None:
+    def found(name: str, age: int, revision: int, *members: int) -> FoundSnapshot:
+        return FoundSnapshot(name, age, 1, revision=revision, member_ids=frozenset(members))
+
+    before = [found("copied", 1, 900, 1), found("old", 90, 800, 1)]
+    text, best = list_snapshots([*before, found("restored", 20, 10, 2), newest := found("grown", 10, 11, 2, 3)])
+    assert best == newest
+    assert text.index("  restored") < text.index("cannot be compared") < text.index("  copied")
+
+
+@pytest.mark.parametrize("limit", ["READ_SECONDS", "MAX_PACKED_BYTES"])
+def test_a_file_past_a_limit_is_listed_unread(tmp_path: Path, limit: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(find_snapshots, limit, 0)
+    path = write(tmp_path / "host/a.zip", PACKERS["a.zip"](GOOD), 1)
+    advice = "".join(suggested(tmp_path, remote := FakeRemote()).advice)
+    assert f"{path} (file modified" in advice
+    assert "To verify one" in advice
+    assert len(remote.asked) == 1

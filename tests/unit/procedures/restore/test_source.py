@@ -1,0 +1,310 @@
+"""The value of `--restore`: files, backups and earlier runs on the control node, and every kind of bad input."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import hashlib
+import importlib
+import io
+import lzma
+import os
+import pickle
+import subprocess
+import sys
+import tarfile
+import tempfile
+import zipfile
+from collections.abc import Callable
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import cast
+
+import pytest
+
+from requorum.backups import unpack as snapshot_unpack
+from requorum.backups.format import Manifest, SavedFile
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.problems import Problem
+from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.remote import Remote
+from tests.stored_keys import keys_at
+from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
+
+HOST = "etcd-0.example.com"
+GOOD = Sample("3.5.16").snapshot()
+WIDE = unpack(RECORDED / "3.4.23-wide/snapshot.db.xz")
+LOW, HIGH = sorted((GOOD, WIDE), key=lambda content: read_image(content).revision)
+TAKEN = datetime(2026, 3, 1, 2, 0, tzinfo=timezone.utc)
+
+
+@pytest.fixture(autouse=True)
+def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    (tmp_path / "tmp").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "tmp"))
+    return tmp_path / "tmp"
+
+
+def outcome(value: object) -> tuple[Snapshot | None, tuple[Problem, ...]]:
+    source = SnapshotSource(str(value), "prod", {HOST: cast(Remote, None)})
+    try:
+        return source.result()
+    finally:
+        source.close()
+
+
+def accepted(value: object) -> Snapshot:
+    snapshot, problems = outcome(value)
+    assert snapshot is not None, problems
+    return snapshot
+
+
+def refused(value: object) -> Problem:
+    snapshot, [problem] = outcome(value)
+    assert snapshot is None
+    assert problem.remedy
+    return problem
+
+
+def write(path: Path, content: bytes) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
+    return path
+
+
+def flipped(content: bytes, at: int) -> bytes:
+    return content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :]
+
+
+def without_root_page(content: bytes) -> bytes:
+    meta = newest_meta(content[:HEAD])
+    return flipped(content, meta.root * meta.page_size)
+
+
+def backup(directory: Path, content: bytes = GOOD, cluster: str = "prod") -> Path:
+    files = {
+        name: SavedFile.of(write(directory / name, data)) for name, data in ((SNAPSHOT, content), ("a.tar.gz", b"a"))
+    }
+    write(directory / MANIFEST, Manifest(cluster, "1", TAKEN, HOST, "3.5.16", 1, 1, files, v2_keys=4).text().encode())
+    return directory
+
+
+def archive(path: Path, content: bytes, listed: bytes | None = None) -> Path:
+    name = "./member/snap/db" if path.name.endswith("-data.tar.gz") else "./snapshot.db"
+    sums = f"{hashlib.sha256(listed or content).hexdigest()}  {name}\n".encode()
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tarfile.open(path, "w:gz", compresslevel=1) as tar:
+        for member, data in ((name, content), ("./SHA256SUMS", sums)):
+            entry = tarfile.TarInfo(member)
+            entry.size, entry.mtime = len(data), int(TAKEN.timestamp())
+            tar.addfile(entry, io.BytesIO(data))
+    return path
+
+
+def zipped(**files: bytes) -> bytes:
+    with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as packed:
+        for name, content in files.items():
+            packed.writestr(name, content)
+    return buffer.getvalue()
+
+
+def tarred(**files: bytes) -> bytes:
+    with tarfile.open(fileobj=(buffer := io.BytesIO()), mode="w") as tar:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(f"../{name}")
+            entry.size = len(content)
+            tar.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+PACKERS: dict[str, Callable[[bytes], bytes]] = {
+    "a.zip": lambda content: zipped(state=b"{}", snapshot=content),
+    "a.gz": gzip.compress,
+    "a.xz": lzma.compress,
+    "a.bz2": bz2.compress,
+    "a.zst": importlib.import_module(snapshot_unpack.ZSTD).compress,
+    "a.tar": lambda content: tarred(snapshot=content),
+    "a.tgz": lambda content: gzip.compress(tarred(snapshot=gzip.compress(content), pki=gzip.compress(tarred(a=b"a")))),
+    "etcd-data.tar.gz": lambda content: gzip.compress(tarred(snapshot=content)),
+}
+
+
+@pytest.mark.parametrize("name", PACKERS)
+def test_a_packed_snapshot_is_unpacked(name: str, tmp_path: Path, temporary: Path) -> None:
+    path = write(tmp_path / "saved" / name, packed := PACKERS[name](GOOD))
+    write(tmp_path / "saved/resources.tar.gz", gzip.compress(tarred(a=b"a")))
+    for found in map(accepted, (path, path.parent)):
+        assert (found.label, found.sha256) == (str(path), hashlib.sha256(GOOD).hexdigest())
+        assert (found.taken_at, found.modified_at) == (None, path.stat().st_mtime)
+    assert refused(write(path, packed[: len(packed) // 2])).code == "snapshot-damaged"
+    assert not list(temporary.iterdir())
+
+
+@pytest.mark.parametrize("name", PACKERS)
+def test_unpacking_stops_at_the_size_limit(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot_unpack, "MAX_BYTES", 2 * len(GOOD))
+    assert "larger than the limit" in refused(write(tmp_path / name, PACKERS[name](GOOD * 3))).summary
+
+
+def test_no_snapshot_is_chosen_among_several_even_if_only_one_is_intact(tmp_path: Path) -> None:
+    intact = write(tmp_path / "all/monday", GOOD)
+    cut = write(tmp_path / "all/tuesday", GOOD[:-5])
+    remedy = refused(tmp_path / "all").remedy
+    assert f"{cut} (file modified" in remedy
+    assert remedy.endswith(f"--restore {intact}")
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_snapshot_is_described_as_etcd_reported_it(version: str, tmp_path: Path) -> None:
+    sample = Sample(version)
+    path = write(tmp_path / "nightly.db", sample.snapshot())
+    os.utime(path, (0, TAKEN.timestamp()))
+    found, revision = accepted(path), sample.said["snapshot"]["revision"]
+    assert (found.revision, found.key_count) == (revision, len(sample.keys()[revision]))
+    assert (found.size, found.sha256) == (path.stat().st_size, hashlib.sha256(sample.snapshot()).hexdigest())
+    assert (found.etcd_version, found.taken_at, found.modified_at) == (version[:3], None, TAKEN.timestamp())
+    assert (found.has_checksum, found.auth_enabled, found.notes) == (True, False, ())
+    assert pickle.loads(pickle.dumps(found)) == found
+    assert path.read_bytes() == sample.snapshot()
+
+
+def test_kubernetes_is_recognised_by_its_keys(tmp_path: Path) -> None:
+    plain = GOOD[:-32].replace(b"/registry/", b"/whatever/").replace(b"/kubernetes.io/", b"/applications./")
+    assert not accepted(write(tmp_path / "db", plain)).is_kubernetes
+    key = max(keys_at(plain), key=len)
+    assert len(key) >= 10
+    assert accepted(write(tmp_path / "db", plain.replace(key, b"/registry/" + key[10:]))).is_kubernetes
+
+
+def test_a_copy_of_the_database_gets_a_warning(tmp_path: Path) -> None:
+    write(tmp_path / "etcd/member/snap/db", Sample("3.4.23").db("m0"))
+    found = accepted(tmp_path / "etcd")
+    assert not found.has_checksum
+    assert "has no checksum" in found.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("make", "code", "text"),
+    [
+        (lambda: b"", "snapshot-damaged", "empty"),
+        (lambda: GOOD[: 3 * 4096], "snapshot-damaged", "truncated"),
+        (lambda: GOOD[:-5], "snapshot-damaged", "end of the file is missing"),
+        (lambda: GOOD + b"Snapshot saved at /dev/stdout\n", "snapshot-damaged", "appended"),
+        (lambda: flipped(GOOD, len(GOOD) - 1), "snapshot-damaged", "checksum"),
+        (lambda: without_root_page(GOOD), "snapshot-damaged", "checksum"),
+        (lambda: without_root_page(GOOD[:-32]), "snapshot-damaged", "expected page"),
+        (lambda: GOOD[:-32].replace(b"key", b"kex"), "snapshot-damaged", "lacks etcd's buckets"),
+        (lambda: b"cluster: prod\n" * 500, "snapshot-not-a-database", "not an etcd"),
+        (lambda: gzip.compress(flipped(GOOD, len(GOOD) - 1)), "snapshot-damaged", "checksum"),
+        (lambda: flipped(gzip.compress(tarred(db=GOOD[:-32])), -6), "snapshot-damaged", "CRC"),
+        (lambda: gzip.compress(bytes(1 << 20)), "snapshot-not-a-database", "contains no etcd"),
+        (lambda: zipped(a=LOW, b=HIGH), "snapshot-compressed", "such as a and b"),
+        (lambda: flipped(one := zipped(a=GOOD), one.rindex(b"PK\1\2") + 8), "snapshot-compressed", "encrypted"),
+    ],
+)
+def test_a_bad_file_is_refused(make: Callable[[], bytes], code: str, text: str, tmp_path: Path) -> None:
+    problem = refused(write(tmp_path / "nightly.db", make()))
+    assert problem.code == code
+    assert text in problem.summary
+    assert "nightly.db" in problem.summary
+
+
+def test_a_pipe_is_refused_without_being_opened(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    assert "not a regular file" in refused(tmp_path / "pipe").summary
+
+
+def test_a_wrong_name_is_refused(tmp_path: Path) -> None:
+    assert refused(tmp_path / "none.db").code == "snapshot-not-found"
+    assert refused("root@etcd-0:/backup/a.db").remedy.endswith(f"\n--restore {HOST}:/backup/a.db")
+    assert "not absolute" in refused(f"{HOST}:a.db").summary
+    assert refused(tmp_path / ("x" * 300)).code == "snapshot-unreadable"
+    assert accepted(write(tmp_path / "02:00.db", GOOD)).has_checksum
+
+
+def test_a_directory_that_is_no_backup_lists_those_in_it(tmp_path: Path) -> None:
+    (tmp_path / "all").mkdir()
+    assert refused(tmp_path / "all").code == "snapshot-not-found"
+    inner = backup(tmp_path / "all/prod-20260301T020000Z")
+    assert refused(tmp_path / "all").remedy.endswith(f"\n--restore {inner}")
+
+
+def test_a_backup_is_verified_against_its_manifest(tmp_path: Path) -> None:
+    directory = backup(tmp_path / "b")
+    found = accepted(directory)
+    assert (found.taken_at, found.v2_keys, found.notes) == (TAKEN.timestamp(), 4, ())
+    assert accepted(directory / SNAPSHOT) == accepted(directory / MANIFEST) == found
+
+    write(directory / "a.tar.gz", b"b")
+    assert "a.tar.gz does not have the SHA-256" in accepted(directory).notes[0]
+    body = GOOD[:-33] + b"x"
+    write(directory / SNAPSHOT, body + hashlib.sha256(body).digest())
+    assert f"SHA-256 that {MANIFEST} lists" in refused(directory).summary
+    (directory / SNAPSHOT).unlink()
+    assert refused(directory).code == "snapshot-damaged"
+    write(directory / MANIFEST, b"{")
+    assert refused(directory).code == "snapshot-damaged"
+
+
+def test_a_backup_of_another_cluster_gets_a_warning(tmp_path: Path) -> None:
+    assert "backup of the cluster staging" in accepted(backup(tmp_path / "b", cluster="staging")).notes[0]
+
+
+def test_the_newest_data_of_a_run_is_chosen(tmp_path: Path, temporary: Path) -> None:
+    directory = tmp_path / "run/backup"
+    archive(directory / "a-data.tar.gz", LOW[:-32])
+    archive(directory / "b-data.tar.gz", HIGH[:-32])
+    archive(directory / "c-data.tar.gz", without_root_page(HIGH[:-32]))
+    found = accepted(tmp_path / "run")
+    assert (found.revision, found.taken_at) == (read_image(HIGH).revision, TAKEN.timestamp())
+    assert "is b-data.tar.gz" in found.notes[0]
+    assert "c-data.tar.gz is damaged" in found.notes[1]
+    assert "has no checksum" in found.notes[2]
+
+    final = archive(directory / "a-snapshot-after.tar.gz", LOW)
+    assert accepted(directory).label == accepted(final).label == str(final)
+    assert not list(temporary.iterdir())
+
+
+def test_older_data_does_not_replace_a_damaged_snapshot(tmp_path: Path, temporary: Path) -> None:
+    older = archive(tmp_path / "backup/a-data.tar.gz", LOW[:-32])
+    final = archive(tmp_path / "backup/a-snapshot-after.tar.gz", HIGH, listed=LOW)
+    problem = refused(tmp_path / "backup")
+    assert "SHA256SUMS" in problem.summary
+    assert problem.remedy.endswith(f"\n--restore {older}")
+    write(final, final.read_bytes()[:500])
+    assert "the archive cannot be read" in refused(tmp_path / "backup").summary
+    assert not list(temporary.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [("tue.db", b"damaged"), ("wed.db.gz", b""), ("thu.db.gz", gzip.compress(b"")), ("locked", b"")],
+    ids=["damaged", "empty", "packed", "unreadable"],
+)
+def test_a_skipped_snapshot_prevents_the_choice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, content: bytes
+) -> None:
+    monkeypatch.setattr(os, "access", lambda path, _: Path(path).name != "locked")  # a fake, as root can read any file
+    good = write(tmp_path / "all/mon.db", GOOD)
+    write(good.with_name("mon.db.sha256"), b"0")
+    good.with_name("latest.db").symlink_to(good)
+    accepted(good.parent)
+    bad = write(good.with_name(name), content)
+    assert refused(good.parent).summary.endswith(f": {bad}.")
+
+
+def test_optional_decompressors_are_not_needed_to_start() -> None:
+    blocked = ["lzma", "bz2", "_lzma", "_bz2", "_zstd", "backports.zstd"]
+    modules = "requorum.api, requorum.procedures.restore.snapshots.source"
+    code = f"import sys; sys.modules.update(dict.fromkeys({blocked})); import {modules}"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_a_missing_decompressor_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "lzma", None)
+    assert "lacks the module lzma" in refused(write(tmp_path / "a.xz", lzma.compress(GOOD))).summary
+    accepted(write(tmp_path / "a.gz", gzip.compress(GOOD)))

@@ -1,0 +1,38 @@
+"""Which hosts can load a snapshot, by their versions."""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+
+import pytest
+
+from requorum.diagnosis.preflight.hosts import check_host
+from requorum.etcd.snapshot import Snapshot
+from requorum.procedures.restore.versions import check_versions
+from tests.unit.builders import facts, machine
+
+
+@pytest.mark.parametrize(
+    ("wrote", "etcd", "etcdutl", "codes"),
+    [
+        ("3.4", "3.4.23", "", []),
+        ("3.2", "3.5.16", "", []),
+        ("", "3.2.21", "", []),
+        ("3.5", "3.4.23", "3.5.16", ["snapshot-too-new"]),
+        ("3.10", "3.5.16", "", ["snapshot-too-new"]),
+        ("3.5", "3.6.4", "", ["etcdutl-missing"]),
+        ("3.6", "3.6.4", "3.6.4", []),
+    ],
+)
+def test_versions(wrote: str, etcd: str, etcdutl: str, codes: list[str]) -> None:
+    snapshot = Snapshot("a.db", 1, "a" * 64, 1, 0, etcd_version=wrote)
+    host = facts(0, machine=machine(0, etcd_version=etcd, etcdutl_version=etcdutl))
+    assert [problem.code for problem in check_versions(snapshot, [host])] == codes
+
+
+def test_the_survivor_of_an_ordinary_recovery_needs_etcdutl_too() -> None:
+    """It verifies the final snapshot."""
+    host = facts(0, machine=machine(0, etcd_version="3.6.4", etcdctl_version="3.6.4"))
+    for survivor in (host.name, "another"):
+        codes = [problem.code for problem in check_host(host, PurePosixPath("/backup"), survivor=survivor)]
+        assert ("etcdutl-missing" in codes) == (survivor == host.name)
