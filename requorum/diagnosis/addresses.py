@@ -15,13 +15,11 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from requorum.diagnosis.assessment.hosts import Standing
-from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
 from requorum.diagnosis.hazards.other_process import is_other_etcd
 from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import own_id
-from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum
-from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.verdict.members import Hosts, Outage, Quorum
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
 from requorum.etcd.storage.backend import DbMember
@@ -31,8 +29,6 @@ from requorum.facts.pki.certificates import PAIRS, is_address
 from requorum.facts.state.api import Api, Member
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
-
-ALL_READ = "The data of every voting member was read, so no write is unaccounted for."
 
 
 @dataclass(frozen=True)
@@ -298,13 +294,6 @@ def describe_need_to_force(outage: Outage) -> str:
         f"Restarting etcd will not help: the member list has outdated peer URLs for {names_of(moved)}. "
         "Changing it takes a quorum, so a new cluster has to be formed."
     )
-
-
-def describe_loss(loss: str, outage: Outage) -> str:
-    """Return the survivor's loss, without the warning about lost members if there are none."""
-    is_complete = len(outage.having(MemberState.INTACT, MemberState.HALF_FORCED)) == len(outage.voters)
-    is_complete &= not any(map(has_unverified_copy, outage.hosts.current))
-    return loss.replace(UNKNOWN_LOSS, ALL_READ) if is_complete else loss
 
 
 def may_elect(outage: Outage) -> bool:

@@ -14,6 +14,7 @@ from requorum.diagnosis.preflight.certificates import REPAIR
 from requorum.diagnosis.preflight.signers import host_time
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.verdict.members import may_join
 from requorum.diagnosis.verdict.restart import NO_LOSS
 from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
@@ -107,7 +108,7 @@ class CertificateRepair(Repair):
             verdict=Verdict.RESTARTABLE,
             proof=("No member accepts a new connection, but etcd keeps writing, so the cluster has quorum.",),
             survivor=members[0],
-            loss=NO_LOSS,
+            possible_loss=Loss(NO_LOSS),
             members=members,
             to_start=members,
             missing=tuple(name for name in hosts if name not in members),

@@ -11,9 +11,8 @@ from requorum.diagnosis.assessment.hosts import DAMAGED_MAY_HAVE_MORE, REQUESTED
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_COMPARED
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
-from requorum.diagnosis.verdict.data_loss import NO_LOSS
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.wording import lines, rerun_with
+from requorum.diagnosis.wording import rerun_with
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item
@@ -54,16 +53,13 @@ class ReplaceMembers(Repair):
         details = dict(begun.details) | {one.member: one.reason for one in found.replaced if one.member}
         details |= {f"ahead {name}": HAS_MORE for name in found.ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
-        loss = found.loss
+        loss = found.possible_loss
         if loss and {HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
-            loss = lines(
-                "Writes that only the replaced members have are lost. Their data is backed up.",
-                loss.replace(NO_LOSS, ""),
-            )
+            loss = replace(loss, has_replaced_writes=True)
         return replace(
             found,
             verdict=Verdict.UNFINISHED if found.verdict is Verdict.HEALTHY else found.verdict,
-            loss=loss,
+            possible_loss=loss,
             repairs=(*found.repairs, RepairWork(self.name, in_order, tuple(sorted(details.items())))),
         )
 

@@ -41,6 +41,7 @@ import pytest
 import testinfra.host
 
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.loss import Loss
 from requorum.changes.executor import Model
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.remote import testinfra_host
@@ -64,7 +65,8 @@ def fake_survey(run, breaking="", **_):
     run.model = Model(dict.fromkeys("abc")) if run.mode == "plan" else None
     run.survey, run.recovery = {}, run.name
     run.diagnosis = Diagnosis(
-        verdict, ("The test sets this verdict.",), survivor="a", loss="None.", members=("a",), others=("b", "c"),
+        verdict, ("The test sets this verdict.",), survivor="a", possible_loss=Loss("None."),
+        members=("a",), others=("b", "c"),
         joiners=("b", "c"),
     )
     faults = json.loads(os.environ.get("FAULTS", "{}"))

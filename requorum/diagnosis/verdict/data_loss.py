@@ -9,7 +9,7 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.blockers import bring_up_advice, lost_decision
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import is_half_forced, removals
-from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED, Loss
 from requorum.diagnosis.verdict.unreachable import Survey, addresses_of_host, is_declared_lost, reached_hosts
 from requorum.diagnosis.wording import as_sentence, lines, set_lost
 from requorum.facts.host import HostFacts
@@ -18,12 +18,6 @@ from requorum.facts.state.api import MemberList
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
-
-NO_LOSS = "None. The cluster has quorum."
-SINCE_FORCED = lines("No write since the forced start is lost.", UNKNOWN_LOSS)
-JOIN_ROLLBACK_LOSS = lines(
-    "None from this rollback. With two voting members, each has every acknowledged write.", UNKNOWN_LOSS
-)
 
 
 @dataclass(frozen=True)
@@ -88,7 +82,7 @@ def loss_with_quorum(
     *,
     unwritten: bool,
     never_joined: Sequence[str],
-) -> str:
+) -> Loss:
     """Return the loss for a cluster that has quorum. A resumed recovery knows no more about it than its first run did.
 
     Args:
@@ -101,18 +95,17 @@ def loss_with_quorum(
             A member looks like that when its emptied peers have bootstrapped the cluster again.
     """
     if unwritten:
-        return lines(
-            "Unknown. Nothing was ever written to the running cluster through the v3 API.",
-            "Its members may have been emptied.",
-        )
+        why = "Nothing was ever written to the running cluster through the v3 API."
+        return Loss(lines(f"Unknown. {why}", "Its members may have been emptied."))
     if never_joined and anchor.api.status is not None:
         names = ", ".join(never_joined)
-        return lines(
+        text = lines(
             f"Unknown. {names} never took part in the running cluster, which is at revision "
             f"{anchor.api.status.revision}.",
             "If your cluster was at a higher revision, do not continue.",
             f"In that case emptied hosts have bootstrapped this one, and your data is only on {names}.",
         )
+        return Loss(text)
     membership = _Membership(frozenset(m.id for m in listed.members))
     was_forced = any(
         not membership.predates_force(f.forced_by, _peer_addresses(f), default=False)

@@ -16,7 +16,7 @@ The diagnosis does no I/O, except through `Means.compare`.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from requorum.diagnosis import addresses
 from requorum.diagnosis.assessment.histories import History
@@ -27,14 +27,15 @@ from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_abou
 from requorum.diagnosis.assessment.selection import Selection, select_history
 from requorum.diagnosis.bump import find_interrupted_swap
 from requorum.diagnosis.endpoints import pending_client_work
-from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, with_chosen_copy
+from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy, with_chosen_copy
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.preflight.stopped import START
 from requorum.diagnosis.verdict import evidence, restart, rules
-from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
+from requorum.diagnosis.verdict.data_loss import loss_with_quorum
 from requorum.diagnosis.verdict.lineage import removed_by
+from requorum.diagnosis.verdict.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Loss, Unread
 from requorum.diagnosis.verdict.members import (
     Hosts,
     MemberState,
@@ -47,7 +48,7 @@ from requorum.diagnosis.verdict.members import (
 )
 from requorum.diagnosis.verdict.names import Verdict as Verdict
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
-from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, choose_survivor
+from requorum.diagnosis.verdict.survivor import choose_survivor
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import acceptance, lines, member_name
 from requorum.etcd.bump import Bump
@@ -73,8 +74,7 @@ class Diagnosis:
     """The remedy of each problem, in the order in which to follow them. An entry may have several lines."""
     survivor: str = ""
     """The host whose data becomes the cluster or, with quorum, the host through which the cluster is managed."""
-    loss: str = ""
-    """What a recovery may lose, in short sentences on one or more lines."""
+    possible_loss: Loss = field(default_factory=Loss)
     members: tuple[str, ...] = ()
     """The hosts that are in the cluster: the healthy ones or, without quorum, the survivor."""
     others: tuple[str, ...] = ()
@@ -133,6 +133,11 @@ class Diagnosis:
     def having(self, standing: Standing) -> tuple[Assessment, ...]:
         """Return the assessments with this standing."""
         return tuple(one for one in self.assessments if one.standing is standing)
+
+    @property
+    def loss(self) -> str:
+        """What a recovery may lose, in short sentences on one or more lines."""
+        return str(self.possible_loss)
 
     @property
     def replaced(self) -> tuple[Assessment, ...]:
@@ -245,11 +250,11 @@ def _add_other_histories(found: Diagnosis, hosts: Hosts, selection: Selection) -
     inventory, new = hosts.inventory, selection.bootstrapped
     returned = {f.name for f in hosts.stale if f.name in new and hosts.removed_by[f.name] not in found.other_cluster}
     returned -= {facts.name for facts in hosts.stale if stays_stopped(facts)}
-    within = "" if found.loss == NO_LOSS else f"Within the kept history: {found.loss}"
+    loss = found.possible_loss
     return replace(
         found,
         proof=(*selection.describe(), *found.proof),
-        loss=found.loss and lines(selection.describe_loss(inventory), within),
+        possible_loss=loss and replace(loss, other_histories=selection.describe_loss(inventory)),
         stale_members=_in_order(inventory, {*found.stale_members, *returned}),
         unfenced=_in_order(inventory, {*found.unfenced, *returned}),
         is_survivor_exposed=found.survivor in selection.exposed,
@@ -267,7 +272,7 @@ def _diagnose_kept(hosts: Hosts) -> Diagnosis:
         if forced.acts or not rejoined.survivor.api.is_healthy:
             proof = (rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM))
             return replace(forced, proof=proof, settling=rejoined.is_electing)
-    return replace(found, loss=rejoined.loss_without_bump if found.loss else "")
+    return replace(found, possible_loss=found.possible_loss and Loss(rejoined.loss_without_bump))
 
 
 def _diagnose(hosts: Hosts) -> Diagnosis:
@@ -316,8 +321,7 @@ def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
         return _roles_alone(hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof))
     outage = classify_outage(hosts)
     if addresses.prevents_restart(outage):
-        found = _diagnose_force(outage)
-        return replace(found, loss=addresses.describe_loss(found.loss, outage), settling=addresses.may_elect(outage))
+        return replace(_diagnose_force(outage, _unread_writes(outage)), settling=addresses.may_elect(outage))
     return _diagnose_restart(outage) if len(outage.intact) >= outage.quorum else _diagnose_force(outage)
 
 
@@ -341,14 +345,20 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         # Once the operator has removed an obstacle, etcd may start by itself.
         return found.refused([*rules.emptied_voter_not_stopped(outage), *problems]) if problems else found
     if not (problems := [*addresses.cannot_listen(addresses.without_moved(outage)), *restart.check_forceable(outage)]):
-        found = _diagnose_force(outage)
-        return replace(found, loss=addresses.describe_loss(found.loss, outage), settling=settling)
+        return replace(_diagnose_force(outage, _unread_writes(outage)), settling=settling)
     if not all(problem.decisions for problem in problems):
         problems = [*rules.emptied_voter_not_stopped(outage), *rules.damaged_data(outage), *problems]
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
-def _diagnose_force(outage: Outage) -> Diagnosis:
+def _unread_writes(outage: Outage) -> Unread:
+    """Return what may be unaccounted for when a member is forced although enough voters have their data."""
+    is_complete = len(outage.having(MemberState.INTACT, MemberState.HALF_FORCED)) == len(outage.voters)
+    is_complete &= not any(map(has_unverified_copy, outage.hosts.current))
+    return Unread.ALL_READ if is_complete else Unread.UNKNOWN
+
+
+def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosis:
     """Return the diagnosis when too few voters are known to have their data."""
     hosts, proof, intact = outage.hosts, evidence.describe_outage(outage), len(outage.intact)
     if problems := all_objections(rules.BEFORE_FORCE, outage):
@@ -380,10 +390,10 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         f"as {acceptance(hosts.inventory)} allows."
         for member in outage.unverified
     )
-    loss = lines(choice.loss, uninspected, *unverified)
     has_read_all = all(v.state is MemberState.INTACT or v.member in outage.unstarted for v in outage.voters)
     if outage.unstarted and outage.has_every_commit and has_read_all:
-        loss = loss.replace(UNKNOWN_LOSS, "No write is unaccounted for: the voters without data have never started.")
+        unread = Unread.NEVER_STARTED
+    loss = replace(choice.loss, unread=unread, notes=lines(choice.loss.notes, uninspected, *unverified))
     return replace(
         _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),
         unstarted=outage.hostless,
@@ -410,7 +420,7 @@ def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
         stale_members=_in_order(hosts.inventory, {*hosts.removed_by, *found.stale_members}),
         unfenced=tuple(facts.name for facts in stale if not stays_stopped(facts)),
         proof=(*found.proof, *evidence.describe_stale_members(hosts), *losses),
-        loss=lines(*losses, f"Further loss: {found.loss}" if losses and found.loss else found.loss),
+        possible_loss=replace(found.possible_loss, earlier=tuple(losses)),
     )
     # A run that continues fences the stale members itself.
     return found if found.may_continue else found.refused(stale_member_problems(stale), first=True)
@@ -463,7 +473,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
         verdict=Verdict.HEALTHY,
         proof=proof,
         survivor=quorum.anchor.name,
-        loss=loss,
+        possible_loss=loss,
         members=_in_order(inventory, healthy),
         others=_in_order(inventory, quorum.outsiders),
         joiners=_in_order(inventory, joiners),
@@ -478,7 +488,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
     )
 
 
-def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof: tuple[str, ...]) -> Diagnosis:
+def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: Loss, proof: tuple[str, ...]) -> Diagnosis:
     """Return a diagnosis in which the survivor starts as a cluster of one and the other hosts join it."""
     inventory = hosts.inventory
     others = {facts.name for facts in hosts.reached} - {survivor}
@@ -487,7 +497,7 @@ def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof
         verdict=verdict,
         proof=proof,
         survivor=survivor,
-        loss=loss,
+        possible_loss=loss,
         members=(survivor,),
         others=_in_order(inventory, others),
         joiners=_in_order(inventory, joiners),
@@ -505,7 +515,7 @@ def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...
         verdict=Verdict.RESTARTABLE,
         proof=(*proof, f"{have}, which is enough for a quorum. Do not force a new cluster."),
         survivor=plan.survivor,
-        loss=plan.loss,
+        possible_loss=Loss(plan.loss),
         ahead=plan.ahead,
         members=_in_order(inventory, plan.members),
         to_start=plan.to_start,
@@ -525,7 +535,7 @@ def _roles_in_restore(hosts: Hosts, decision: Decision) -> Diagnosis:
         verdict=Verdict.RESTORE,
         proof=decision.proof,
         survivor=decision.coordinator,
-        loss=decision.loss,
+        possible_loss=Loss(decision.loss),
         members=_in_order(inventory, decision.members),
         others=_in_order(inventory, {facts.name for facts in hosts.reached} - set(decision.started)),
         missing=_in_order(inventory, set(inventory.host_names) - set(decision.members)),

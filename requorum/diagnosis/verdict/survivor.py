@@ -11,11 +11,12 @@ entries above the commit index on disk; some of them may have been acknowledged 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
+from requorum.diagnosis.verdict.loss import Loss, Unread
 from requorum.diagnosis.wording import Routine, acceptance, lines, rerun_with, salvage_command, selection
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
@@ -23,8 +24,6 @@ from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-
-UNKNOWN_LOSS = "Any write that reached only the lost members is lost. How many there were is unknown."
 
 
 @dataclass(frozen=True)
@@ -121,7 +120,7 @@ class Choice:
     evidence: tuple[str, ...]
     """The candidates and the reasons for the choice."""
     survivor: Candidate | None = None
-    loss: str = ""
+    loss: Loss = field(default_factory=Loss)
     problems: tuple[Problem, ...] = ()
 
 
@@ -204,11 +203,11 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
 
     unkeepable = _describe_unkeepable(chosen, ranked)
-    loss = lines(unkeepable, describe_loss(chosen))
+    lacks = unkeepable
     reason = "No candidate can keep more data." if unkeepable else "No candidate has more data."
     if is_behind:
         shortfall = _describe_shortfall(chosen, newest)
-        loss = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", loss)
+        lacks = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", lacks)
         reason = f"The operator has selected it and accepts the loss. {shortfall}"
     evidence = (
         *(Routine(f"Candidate {c.description}.") for c in eligible),
@@ -216,7 +215,7 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
         f"The survivor is {chosen.name}. {reason}",
         *describe_uncommitted(chosen),
     )
-    return Choice(evidence, chosen, loss)
+    return Choice(evidence, chosen, loss_if_forced(chosen, lacks))
 
 
 def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
@@ -280,8 +279,8 @@ def _survivor_behind(
     return Problem("survivor-behind", "", summary, lines(*options), recommended)
 
 
-def describe_loss(survivor: Candidate) -> str:
-    """Return what is lost if this member is forced, one fact per line. What only lost members had cannot be counted."""
+def loss_if_forced(survivor: Candidate, lacks: str = "") -> Loss:
+    """Return what is lost if this member is forced. `lacks` says what it lacks of other members' data."""
     name, discarded = survivor.name, survivor.last[1] - survivor.last_kept
     if not discarded:
         known = f"Every acknowledged write in the WAL of {name} is kept."
@@ -290,7 +289,7 @@ def describe_loss(survivor: Candidate) -> str:
     else:
         entries = survivor.tail.description if survivor.tail else f"{discarded} entries"
         known = f"The uncommitted WAL entries of {name} are lost, because of `keep_tail: false`: {entries}."
-    return lines(known, UNKNOWN_LOSS, _describe_leader_loss(survivor))
+    return Loss(lines(lacks, known), Unread.UNKNOWN, _describe_leader_loss(survivor))
 
 
 def _describe_leader_loss(survivor: Candidate) -> str:

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.decisions import Decisions
-from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.verdict.loss import JOIN_ROLLBACK_LOSS
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.plans.basis import FENCED, REJOINS, STALE
 from requorum.procedures.repair import REPAIR_ROLE
@@ -50,7 +50,7 @@ def on_resume(planned: Basis, now: Basis) -> list[str]:
         return _on_resumed_restore(planned, now)
     lines = [*_changed("The cluster ID", planned.cluster_id, now.cluster_id)] if now.cluster_id else []
     forces, was_to_force = (basis.verdict == Verdict.LOST.value for basis in (now, planned))
-    is_join_rollback = set(JOIN_ROLLBACK_LOSS.splitlines()) <= set(now.data_loss)
+    is_join_rollback = set(str(JOIN_ROLLBACK_LOSS).splitlines()) <= set(now.data_loss)
     if forces and not was_to_force and not is_join_rollback:
         lines.append("The quorum is lost now. The plan does not force a new cluster.")
     if forces or now.removals or any(REJOINS in roles for roles in now.roles.values()):

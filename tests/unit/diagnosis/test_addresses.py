@@ -10,7 +10,6 @@ import pytest
 
 from requorum import operations
 from requorum.diagnosis.addresses import (
-    ALL_READ,
     is_stalled,
     names_to_resolve,
     new_settings,
@@ -21,7 +20,7 @@ from requorum.diagnosis.addresses import (
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
 from requorum.diagnosis.preflight.certificates import certificate_orders
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
-from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.verdict.loss import Unread
 from requorum.diagnosis.verdict.unreachable import likely_urls
 from requorum.engine.survey.surveyor import foreign_urls
 from requorum.etcd.config.editable import foreign_edits
@@ -130,8 +129,8 @@ def test_moved_cluster_is_forced_from_the_newest_data(edited: bool) -> None:
     assert (found.verdict, found.acts, found.survivor, found.joiners) == (Verdict.LOST, True, name(2), names(0, 1))
     for n in THREE:
         assert f"{name(n)}: Its address has changed from {old(n)} to {new(n)}." in "\n".join(found.proof)
-    assert ALL_READ in found.loss
-    assert UNKNOWN_LOSS not in found.loss
+    assert Unread.ALL_READ.value in found.loss
+    assert Unread.UNKNOWN.value not in found.loss
 
 
 def test_two_moved_members_leave_no_quorum_but_may_still_follow_the_third() -> None:
@@ -155,7 +154,7 @@ def test_one_moved_member_is_not_started() -> None:
 def test_unreachable_voter_must_be_declared_lost() -> None:
     hosts = (moved(0), moved(1), unreachable(2))
     assert (verdict(*hosts).verdict, codes(verdict(*hosts))) == (Verdict.UNPROVEN, ["host-not-declared-lost"])
-    assert UNKNOWN_LOSS in verdict(*hosts, lost=(2,)).loss
+    assert Unread.UNKNOWN.value in verdict(*hosts, lost=(2,)).loss
 
 
 def test_emptied_hosts_move_too() -> None:
@@ -301,7 +300,7 @@ def advertising(n: int, facts: HostFacts, urls: str, listen: str = "") -> HostFa
 @pytest.mark.parametrize("url", ["https://{}:2380", "http://{}:2390"])
 def test_another_scheme_or_port_is_forced_only_without_a_reachable_majority(url: str) -> None:
     found = verdict(*(advertising(n, leaderless(n), url) for n in THREE))
-    assert (found.verdict, found.acts, ALL_READ in found.loss) == (Verdict.LOST, True, True)
+    assert (found.verdict, found.acts, Unread.ALL_READ.value in found.loss) == (Verdict.LOST, True, True)
     found = verdict(stayed(0, healthy(0)), stayed(1, healthy(1)), advertising(2, stopped(2), url))
     assert (found.verdict, found.acts, found.joiners, found.removals) == (Verdict.DEGRADED, True, names(2), ())
 
@@ -332,7 +331,7 @@ def test_member_of_a_discarded_history_is_not_said_to_move() -> None:
 
 def test_data_on_hosts_with_other_names_and_addresses_needs_no_decision() -> None:
     found = verdict(*(located(stopped(n), settings(n, new(n), ETCD_NAME=f"new{n}"), new(n)) for n in THREE))
-    assert (found.verdict, found.acts, ALL_READ in found.loss) == (Verdict.LOST, True, True)
+    assert (found.verdict, found.acts, Unread.ALL_READ.value in found.loss) == (Verdict.LOST, True, True)
 
 
 @pytest.mark.parametrize("url", ["http://localhost:2380", "http://10.9.9.9:2380", "https://{}:2380", "http://{}:2390"])

@@ -89,10 +89,8 @@ class SalvageProcedure(RestoreProcedure):
                 return found.refused([error.problem if has_advice else replace(error.problem, remedy="")], first=True)
             found = _refusal(error.problem)
         run.is_salvaging = True
-        dropped = (
-            f"\nAny write that is only in the other history on {', '.join(apart)} is lost. It stays in the backups."
-        )
-        return replace(found, loss=found.loss + dropped) if apart and found.loss else found
+        loss = found.possible_loss
+        return replace(found, possible_loss=loss and replace(loss, left_out=tuple(apart)))
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> Diagnosis | None:
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""

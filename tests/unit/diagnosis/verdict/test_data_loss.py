@@ -9,8 +9,8 @@ import pytest
 
 from requorum import operations
 from requorum.changes.files import RemoveFile
-from requorum.diagnosis.verdict.data_loss import NO_LOSS, SINCE_FORCED
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import FORCED_PATH, Marker
@@ -107,17 +107,17 @@ def test_resumed_recovery_still_reports_the_unknown_loss(
 ) -> None:
     survivor = replace(healthy(0, members(0), marker=MARKER), forced_by=MARKER)
     found = diagnose(inventory(), survey(survivor, *others))
-    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, SINCE_FORCED)
+    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, str(SINCE_FORCED))
     assert "unknown" in found.loss
     down = replace(stopped(0, data(0, members(0), removed=(node(1), node(2))), marker=MARKER), forced_by=MARKER)
-    assert diagnose(inventory(), survey(down, *others)).loss == SINCE_FORCED
+    assert diagnose(inventory(), survey(down, *others)).loss == str(SINCE_FORCED)
 
 
 def test_unknown_loss_is_reported_while_the_survivor_is_down_and_others_are_healthy() -> None:
     listed = members(0, 7, 8)
     joined = [facts(n, api=healthy_api(new, listed, leader=7)) for n, new in ((1, 7), (2, 8))]
     hosts = survey(replace(stopped(0, data(0, listed)), forced_by=MARKER, marker=MARKER), *joined)
-    assert diagnose(inventory(), hosts).loss == SINCE_FORCED
+    assert diagnose(inventory(), hosts).loss == str(SINCE_FORCED)
 
 
 def test_recovery_that_never_forced_has_lost_nothing() -> None:
@@ -125,7 +125,7 @@ def test_recovery_that_never_forced_has_lost_nothing() -> None:
     for survivor in (stopped(0, marker=MARKER), replace(stopped(0, marker=MARKER), forced_by=MARKER)):
         found = diagnose(inventory(), survey(survivor, *old_members(healthy_peers=True)))
         assert (found.verdict, found.loss, found.joiners) == (
-            Verdict.UNFINISHED, NO_LOSS, names(0),
+            Verdict.UNFINISHED, str(NO_LOSS), names(0),
         )  # fmt: skip
 
 

@@ -9,9 +9,9 @@ import pytest
 
 from requorum import operations
 from requorum.changes.files import RemoveFile
-from requorum.diagnosis.verdict.data_loss import SINCE_FORCED
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import find_stale_members
+from requorum.diagnosis.verdict.loss import SINCE_FORCED
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -233,7 +233,7 @@ def test_every_stale_member_is_found_whichever_host_removed_it_first(order: tupl
     declared = inventory()
     hosts = tuple(declared.etcd.hosts[n] for n in order)
     found = diagnose(replace(declared, etcd=replace(declared.etcd, hosts=hosts)), survey(*(CHAIN[n] for n in order)))
-    assert (found.verdict, found.survivor, found.loss) == (Verdict.UNFINISHED, name(0), SINCE_FORCED)
+    assert (found.verdict, found.survivor, found.loss) == (Verdict.UNFINISHED, name(0), str(SINCE_FORCED))
     assert set(found.stale_members) == set(names(1, 2))  # so they are fenced first
 
 
@@ -285,7 +285,7 @@ def test_learner_that_outlasted_the_forced_start_does_not_predate_it() -> None:
         inventory(lost=[2]),
         survey(replace(healthy(0, listed, marker=marker), forced_by=marker), emptied(1), unreachable(2)),
     )
-    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, SINCE_FORCED)
+    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, str(SINCE_FORCED))
     assert peer(0) in marker.members[0]
 
 

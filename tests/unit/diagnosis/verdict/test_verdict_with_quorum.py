@@ -9,6 +9,7 @@ import pytest
 from requorum.diagnosis.assessment.hosts import Assessment, Standing
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import host_of
+from requorum.diagnosis.verdict.loss import NO_LOSS
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from tests.unit.builders import (
@@ -40,11 +41,12 @@ from tests.unit.diagnosis.messages import advice, codes, proof
 
 def test_healthy_when_all_members_respond_and_nothing_is_pending() -> None:
     found = diagnose(inventory(), survey(healthy(0), healthy(1), healthy(2)))
+    assert found.loss == "None. The cluster has quorum."
     assert found == Diagnosis(
         Verdict.HEALTHY,
         proof=(f"3 of 3 voting members respond to a linearizable read: {', '.join(names(0, 1, 2))}.",),
         survivor=name(0),
-        loss="None. The cluster has quorum.",
+        possible_loss=NO_LOSS,
         members=names(0, 1, 2),
         assessments=tuple(Assessment(name(n), Standing.OWN, f"{node(n):x}") for n in range(3)),
     )

@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
-from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.verdict.loss import Unread
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -44,7 +44,7 @@ def test_lost_when_two_of_three_are_emptied() -> None:
     assert found.acts
     assert found.survivor == name(0)
     assert (found.members, found.others, found.joiners, found.missing) == (names(0), names(1, 2), names(1, 2), ())
-    assert UNKNOWN_LOSS in found.loss
+    assert Unread.UNKNOWN.value in found.loss
     assert "At most 1 of the 2 members needed for a quorum can come back." in found.proof
 
 

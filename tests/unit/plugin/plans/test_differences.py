@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from requorum.audit.plan_file import Basis, PlannedChange
-from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS
+from requorum.diagnosis.verdict.loss import JOIN_ROLLBACK_LOSS
 from requorum.plugin.plans.differences import at_start, in_changes, on_resume
 
 ROLES = {"a": ["survivor", "member"], "b": ["member"], "c": ["fenced", "rejoins"], "d": ["stays out", "unreachable"]}
@@ -39,7 +39,7 @@ def test_deleting_old_backups_is_no_difference() -> None:
         {"verdict": "unfinished", "removals": [], "roles": ROLES | {"c": ["stale data", "fenced", "rejoins"]}},
         {"removals": ["4"], "members": ["1 a", "2 b", "4 c learner"]},
         {"roles": ROLES | {"c": ["stays out", "unreachable"]}},
-        {"verdict": "lost", "data_loss": JOIN_ROLLBACK_LOSS.splitlines()},
+        {"verdict": "lost", "data_loss": str(JOIN_ROLLBACK_LOSS).splitlines()},
         {"survivor": "b", "removals": [], "roles": ROLES | {"c": ["member"]}, "finished_recoveries": ["after-2"]},
     ],
     ids=["removed", "half joined", "less to do", "join rollback", "only markers are left"],

@@ -1,0 +1,66 @@
+"""What a recovery may lose. Each stage of the diagnosis sets its own part, and only `Loss.__str__` puts them into words.
+
+Journals and approved plans store that text, so it must not be reworded.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+from requorum.diagnosis.wording import lines
+
+
+class Unread(Enum):
+    """What is known about writes that no member whose data was read has."""
+
+    UNKNOWN = "Any write that reached only the lost members is lost. How many there were is unknown."
+    ALL_READ = "The data of every voting member was read, so no write is unaccounted for."
+    NEVER_STARTED = "No write is unaccounted for: the voters without data have never started."
+
+
+@dataclass(frozen=True)
+class Loss:
+    """The possible loss of data. It is false if there is nothing to state, as in most refusals."""
+
+    known: str = ""
+    """What the planned action keeps or loses of the data that was read, in sentences."""
+    unread: Unread | None = None
+    """None unless a member is or was forced."""
+    notes: str = ""
+    """The sentences that follow and qualify those two."""
+    is_kept_by_quorum: bool = False
+    """The running quorum has every write of its history."""
+    earlier: tuple[str, ...] = ()
+    """What is lost with each survivor of an earlier recovery whose data is gone."""
+    other_histories: str | None = None
+    """What is lost with the histories that are discarded; None if there is only one history."""
+    has_replaced_writes: bool = False
+    """Members that are replaced may have writes that the others lack."""
+    left_out: tuple[str, ...] = ()
+    """The hosts with another history that a salvage does not use."""
+
+    def __bool__(self) -> bool:
+        return bool(str(self))
+
+    def __str__(self) -> str:
+        text = lines(self.known, self.unread.value if self.unread else "", self.notes)
+        if self.is_kept_by_quorum and not self.has_replaced_writes:
+            text = "None. The cluster has quorum."
+        if self.earlier:
+            text = lines(*self.earlier, f"Further loss: {text}" if text or self.is_kept_by_quorum else "")
+        if self.other_histories is not None:
+            loses_nothing = self.is_kept_by_quorum and not self.earlier
+            text = lines(self.other_histories, "" if loses_nothing else f"Within the kept history: {text}")
+        if self.has_replaced_writes:
+            text = lines("Writes that only the replaced members have are lost. Their data is backed up.", text)
+        if hosts := ", ".join(self.left_out):
+            text += f"\nAny write that is only in the other history on {hosts} is lost. It stays in the backups."
+        return text
+
+
+NO_LOSS = Loss(is_kept_by_quorum=True)
+SINCE_FORCED = Loss("No write since the forced start is lost.", Unread.UNKNOWN)
+JOIN_ROLLBACK_LOSS = Loss(
+    "None from this rollback. With two voting members, each has every acknowledged write.", Unread.UNKNOWN
+)

@@ -1,0 +1,32 @@
+"""The wording of a loss with several parts, which approved plans store."""
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.verdict.loss import NO_LOSS, Loss, Unread
+
+REPLACED = "Writes that only the replaced members have are lost. Their data is backed up."
+
+
+@pytest.mark.parametrize(
+    ("loss", "expected"),
+    [
+        (Loss(), []),
+        (Loss("Kept.", Unread.ALL_READ, "Note."), ["Kept.", Unread.ALL_READ.value, "Note."]),
+        (Loss(earlier=("Gone.",)), ["Gone."]),
+        (replace(NO_LOSS, earlier=("Gone.",)), ["Gone.", "Further loss: None. The cluster has quorum."]),
+        (replace(NO_LOSS, other_histories="Other."), ["Other."]),
+        (replace(NO_LOSS, has_replaced_writes=True), [REPLACED]),
+        (
+            Loss("Kept.", left_out=("a", "b")),
+            ["Kept.", "Any write that is only in the other history on a, b is lost. It stays in the backups."],
+        ),
+        (
+            Loss("Kept.", earlier=("Gone.",), other_histories="Other.", has_replaced_writes=True),
+            [REPLACED, "Other.", "Within the kept history: Gone.", "Further loss: Kept."],
+        ),
+    ],
+)
+def test_the_parts_are_worded_in_order(loss, expected):
+    assert (str(loss).splitlines(), bool(loss)) == (expected, bool(expected))
