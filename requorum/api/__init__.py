@@ -50,7 +50,6 @@ from requorum.diagnosis.preflight.hosts import (
     host_binary_note,
     unknown_version_notes,
 )
-from requorum.diagnosis.preflight.renewal import needs_restart
 from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.diagnosis.preflight.stopped import is_stopped
@@ -68,10 +67,8 @@ from requorum.engine.backups.fetch import (
 )
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
 from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
-from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
-from requorum.engine.fixtures.v2_store import V2Store
 from requorum.engine.host import Host
 from requorum.engine.joins.join import Learner, is_restarted_later, showing_catch_up, unhealthy_peers
 from requorum.engine.joins.rollback import dropped_voter, require_no_other_voters
@@ -131,17 +128,20 @@ from requorum.plugin.steps.waiting import (
 )
 from requorum.problems import Problem
 from requorum.procedures.abort.fixture import ClientBaselines, HostBaseline, check_unmarked_survivor
-from requorum.procedures.certificates import CertificateRepair, unresponsive_members
+from requorum.procedures.certificates.fixture import Authority
+from requorum.procedures.certificates.procedure import CertificateRepair, unresponsive_members
+from requorum.procedures.certificates.renewal import needs_restart
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
+from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.procedures.registry import uncorrected
 from requorum.procedures.restore.comparison import compare_with_snapshot
 from requorum.procedures.restore.fixture import Restoration
 from requorum.procedures.restore.preflight import check_restorable
 from requorum.procedures.restore.snapshots.trial import distribute_snapshot
-from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import with_wrong_owner
 from requorum.procedures.undelete.procedure import Undelete
+from requorum.procedures.v2.fixture import V2Store
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 

@@ -3,7 +3,6 @@
 from requorum.operations import (
     addresses,
     backup,
-    certificates,
     etcd,
     fence,
     image_tools,
@@ -12,9 +11,10 @@ from requorum.operations import (
     membership,
     pod_log,
     restart,
-    space,
 )
 from requorum.procedures.bump import operations as bump
+from requorum.procedures.certificates import operations as certificates
+from requorum.procedures.quota import operations as space
 from requorum.procedures.restore import operations as restore
 
 __all__ = [

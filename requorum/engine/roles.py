@@ -8,10 +8,8 @@ from enum import Enum
 from functools import cached_property
 
 from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database
-from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
-from requorum.diagnosis.space import is_out_of_space
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.joins.survivor_restart import can_restart_last, has_led_a_join
 from requorum.facts.bump import is_bump_pending
@@ -21,6 +19,8 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.inventory import Inventory
 from requorum.procedures.abort.rules import RollbackPlan
+from requorum.procedures.certificates.orders import CertificateOrder
+from requorum.procedures.quota.rules import is_out_of_space
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 CONTROL_NODE = "bastion"

@@ -27,7 +27,6 @@ from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
-from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -47,6 +46,7 @@ from requorum.inventory.ssh_config import current_user
 from requorum.platforms.patroni import rules as patroni
 from requorum.problems import Problem
 from requorum.procedures.abort.rules import RollbackPlan, is_marker_lost
+from requorum.procedures.certificates.orders import REPAIR, CertificateOrder, certificate_orders
 from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import Lock, LockedError

@@ -3,7 +3,6 @@
 from requorum.operations import (
     addresses,
     backup,
-    certificates,
     etcd,
     fence,
     image_tools,
@@ -12,7 +11,6 @@ from requorum.operations import (
     membership,
     pod_log,
     restart,
-    space,
 )
 from requorum.procedures.bump import operations as bump
 
@@ -20,7 +18,6 @@ __all__ = [
     "addresses",
     "backup",
     "bump",
-    "certificates",
     "etcd",
     "fence",
     "image_tools",
@@ -29,5 +26,4 @@ __all__ = [
     "membership",
     "pod_log",
     "restart",
-    "space",
 ]

@@ -21,11 +21,11 @@ from requorum.changes.fetch import FetchTree
 from requorum.changes.files import RemoveFile
 from requorum.changes.rollback import RestoreFile
 from requorum.changes.settings import ReloadSettings
-from requorum.changes.v2 import BackUpV2
 from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes, seconds_to_load
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.facts.host import HostFacts
+from requorum.procedures.v2.changes import BackUpV2
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
 

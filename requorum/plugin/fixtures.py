@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.engine.fixtures.ca import Authority
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.fixtures.v2_store import V2Store
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin.state import run_of
 from requorum.procedures.abort.fixture import ClientBaselines, HostBaseline
+from requorum.procedures.certificates.fixture import Authority
+from requorum.procedures.v2.fixture import V2Store
 
 
 @pytest.fixture

@@ -393,8 +393,8 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
+    from requorum.procedures.quota.procedure import RaiseQuota
     from requorum.procedures.replace import ReplaceMembers
-    from requorum.procedures.space import RaiseQuota
 
     for flag, value, repair in (("--replace", replace, ReplaceMembers), ("--quota", quota, RaiseQuota)):
         if value and not repair.is_available():

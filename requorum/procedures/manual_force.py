@@ -17,9 +17,9 @@ from requorum.facts.machine.service import MANAGER
 from requorum.facts.marker import UNFORCE_REPAIR
 from requorum.operations import manual_force
 from requorum.problems import Problem
-from requorum.procedures.certificates import unresponsive_members
+from requorum.procedures.certificates.procedure import unresponsive_members
+from requorum.procedures.quota.procedure import FreeSpace
 from requorum.procedures.repair import Repair
-from requorum.procedures.space import FreeSpace
 
 
 class ManualForceRepair(Repair):

@@ -10,14 +10,14 @@ from requorum.engine.run import Run
 from requorum.problems import Problem
 from requorum.procedures.abort.procedure import AbortProcedure
 from requorum.procedures.base import Procedure
-from requorum.procedures.certificates import CertificateRepair
+from requorum.procedures.certificates.procedure import CertificateRepair
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
+from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.procedures.recovery import RecoveryProcedure
 from requorum.procedures.repair import Repair
 from requorum.procedures.replace import ReplaceMembers
 from requorum.procedures.restore.salvage.procedure import SalvageProcedure
-from requorum.procedures.space import FreeSpace, RaiseQuota
 from requorum.procedures.start import StartRepair
 from requorum.procedures.undelete.procedure import Undelete
 

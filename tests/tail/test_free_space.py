@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes.space import Compact, Defragment
-from requorum.engine.survey.usage import SIZES_COMMAND, parse_sizes
 from requorum.etcd.storage.usage import estimate_usage
 from requorum.facts.state.key_pages import encode_bounds
+from requorum.procedures.quota.changes import Compact, Defragment
+from requorum.procedures.quota.facts import SIZES_COMMAND, parse_sizes
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_hash_of_keys import put
 

@@ -20,18 +20,18 @@ from cryptography.x509.oid import NameOID
 
 from lab import binaries, pki, rhel7, wait
 from requorum.changes import ChangeFailedError
-from requorum.changes.certificates import InstallCertificates, MakeRequest, SignWithKey, signed_path
-from requorum.engine.fixtures.ca import _handshake_script
 from requorum.facts.network import peers
 from requorum.facts.pki import ca
 from requorum.facts.pki.certificate_requests import FOLDER
 from requorum.facts.pki.certificates import PAIRS, CertificateFile, Certificates
 from requorum.facts.shell import CTL
+from requorum.procedures.certificates.changes import InstallCertificates, MakeRequest, SignWithKey, signed_path
+from requorum.procedures.certificates.fixture import _handshake_script
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
-from tests.unit.changes.test_certificates import CERT, install, prepare_signed
-from tests.unit.changes.test_kubeadm_certificates import Node
 from tests.unit.local_shell import LocalShell
+from tests.unit.procedures.certificates.test_changes import CERT, install, prepare_signed
+from tests.unit.procedures.certificates.test_kubeadm import Node
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the programs are kept with the lab's")
 

@@ -19,7 +19,6 @@ from requorum.backups.format import Backup, BackupError, DamagedManifestError, S
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.backups.stores.base import StoreError
-from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
@@ -28,6 +27,7 @@ from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 from requorum.problems import Problem
 from requorum.procedures.backup.trial import try_restore
+from requorum.procedures.v2.changes import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
 from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.salvage.inputs import open_inputs
 

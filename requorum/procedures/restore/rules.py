@@ -17,7 +17,6 @@ from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.hazards.misplaced_data import undecided_hosts
-from requorum.diagnosis.preflight.signers import host_time
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.restores import RestoredCluster, find_restored_cluster, find_unfinished
 from requorum.diagnosis.verdict import rules
@@ -40,6 +39,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
+from requorum.procedures.certificates.signers import host_time
 from requorum.rescued import AUTH_UNKNOWN
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."

@@ -22,7 +22,6 @@ from requorum.changes.base import Change
 from requorum.changes.executor import Executor
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.decisions import Decisions
-from requorum.diagnosis import space
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
 from requorum.diagnosis.preflight.hosts import check_can_back_up
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -34,6 +33,7 @@ from requorum.facts.state.transactions import Pair, find_ended_leases
 from requorum.platforms.kubernetes.pause import Pause, plan_pause
 from requorum.problems import Problem
 from requorum.procedures.base import Item, Procedure
+from requorum.procedures.quota import rules as space
 from requorum.procedures.undelete.changes import (
     DELETED,
     ENDING,

@@ -16,8 +16,8 @@ from requorum.changes.files import RemoveFile
 from requorum.changes.local import CopyLocalFile
 from requorum.changes.membership import AddMember, UpdatePeerUrls
 from requorum.changes.rollback import RestoreFile
-from requorum.changes.v2 import BackUpV2
 from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
+from requorum.procedures.v2.changes import BackUpV2
 from requorum.runtimes.static_pod.changes import ParkManifest, SaveManifest
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell

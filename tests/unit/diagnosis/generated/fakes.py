@@ -19,7 +19,7 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.survey import histories, surveyor, usage
+from requorum.engine.survey import histories, surveyor
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
@@ -37,6 +37,7 @@ from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.inventory import Inventory
 from requorum.platforms.patroni import fixture as patroni
 from requorum.problems import Problem
+from requorum.procedures.quota import facts as usage
 from requorum.procedures.restore.salvage.replayer import Replayer
 from requorum.procedures.restore.snapshots import search
 from requorum.remote import Remote

@@ -16,7 +16,6 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.fixtures.cluster import EtcdMember
-from requorum.engine.fixtures.v2_store import V2Store
 from requorum.engine.joins import join
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
@@ -26,6 +25,7 @@ from requorum.facts.state import login
 from requorum.facts.state.api import STATUS_COMMAND
 from requorum.facts.state.v2_api import V2
 from requorum.inventory import EtcdAuth
+from requorum.procedures.v2.fixture import V2Store
 from requorum.remote import RemoteError
 from requorum.remote.credentials import Secret
 from tests.unit.builders import conf, data, emptied, healthy, inventory, leaderless, machine, name, survey

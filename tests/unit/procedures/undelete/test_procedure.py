@@ -27,10 +27,10 @@ from requorum.procedures.undelete.procedure import KEY_LIST, Undelete
 from requorum.remote import Remote
 from requorum.request import Request, UndeleteRequest
 from tests.unit.builders import emptied, inventory, leaderless, stopped, survey
-from tests.unit.diagnosis.test_space import FULL, HEALTHY, codes, with_quota
 from tests.unit.etcd.test_kubernetes_namespaces import ENCRYPTED, stored
 from tests.unit.platforms.kubernetes.hosts import LOOPBACK
 from tests.unit.platforms.kubernetes.test_steps import stacked, state
+from tests.unit.procedures.quota.test_procedure import FULL, HEALTHY, codes, with_quota
 
 KEYS = {7: [Pair(b"/a/1", bytes(10**6)), Pair(b"/a/2", b"old"), Pair(b"/b", b"")], 0: [Pair(b"/a/2", b"new")]}
 Examine = Callable[..., Run]

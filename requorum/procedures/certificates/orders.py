@@ -16,10 +16,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from requorum.diagnosis.preflight import renewal
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
-from requorum.diagnosis.preflight.renewal import LOOPBACK, begun_kinds, configured_kinds, paths_of
-from requorum.diagnosis.preflight.signers import Signer, explain_no_signer, find_signer, host_time
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import ca
 from requorum.facts.pki.ca import certificates_of
@@ -36,6 +33,9 @@ from requorum.facts.pki.certificates import (
 from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
+from requorum.procedures.certificates import renewal
+from requorum.procedures.certificates.renewal import LOOPBACK, begun_kinds, configured_kinds, paths_of
+from requorum.procedures.certificates.signers import Signer, explain_no_signer, find_signer, host_time
 
 MAX_COMMON_NAME = 64
 """The longest CN, in characters (X.520, ub-common-name)."""

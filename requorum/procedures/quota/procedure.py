@@ -9,9 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import cast
 
-from requorum import operations
 from requorum.audit.text import size as readable
-from requorum.diagnosis import space
 from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, has_quota_flag, running_quota
@@ -21,11 +19,13 @@ from requorum.diagnosis.verdict.members import may_join
 from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
-from requorum.engine.survey.usage import measure_usage, read_compact_revision
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.problems import Problem
+from requorum.procedures.quota import operations
+from requorum.procedures.quota import rules as space
+from requorum.procedures.quota.facts import measure_usage, read_compact_revision
 from requorum.procedures.repair import Repair
 from requorum.remote import RemoteError
 
@@ -221,7 +221,7 @@ class RaiseQuota(Repair):
         if has_quota_flag(facts) and configured_quota(facts) < self.quota:
             return f"a flag on etcd's command line overrides {facts.conf.path}."
         try:
-            operations.space.raise_quota(facts, self.quota)
+            operations.raise_quota(facts, self.quota)
         except MissingFactError as error:
             return str(error)
         return ""

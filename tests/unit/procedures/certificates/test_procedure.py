@@ -10,8 +10,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.diagnosis.preflight import renewal
-from requorum.diagnosis.preflight.renewal import needs_restart
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -24,7 +22,9 @@ from requorum.facts.pki.certificates import Certificates
 from requorum.operations.marker import marker_for
 from requorum.parsing.urls import host_of
 from requorum.procedures import inspection
-from requorum.procedures.certificates import CertificateRepair
+from requorum.procedures.certificates import renewal
+from requorum.procedures.certificates.procedure import CertificateRepair
+from requorum.procedures.certificates.renewal import needs_restart
 from requorum.procedures.registry import Procedures, repairable_faults
 from runbook import test_wrong_certificates as steps
 from tests.unit import builders

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from requorum.changes import Change
-from requorum.changes.certificates import (
+from requorum.changes.files import WriteFile
+from requorum.facts.host import HostFacts
+from requorum.facts.pki.certificate_requests import FOLDER
+from requorum.procedures.certificates.changes import (
     InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,
@@ -13,11 +16,8 @@ from requorum.changes.certificates import (
     SignRequest,
     SignWithKey,
 )
-from requorum.changes.files import WriteFile
-from requorum.diagnosis.preflight.certificates import CertificateOrder
-from requorum.diagnosis.preflight.renewal import kinds_sharing_files
-from requorum.facts.host import HostFacts
-from requorum.facts.pki.certificate_requests import FOLDER
+from requorum.procedures.certificates.orders import CertificateOrder
+from requorum.procedures.certificates.renewal import kinds_sharing_files
 
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:

@@ -10,15 +10,15 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum import operations
-from requorum.changes import v2
 from requorum.changes.fetch import FetchTree
-from requorum.changes.v2 import OPTIONAL, BackUpV2
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.state.v2_api import V2, V2Member
 from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
+from requorum.procedures.v2 import changes as v2
+from requorum.procedures.v2.changes import OPTIONAL, BackUpV2
 from tests.unit.builders import conf, facts, healthy, healthy_api, inventory, leaderless, machine, members, name, survey
 
 BACKUP = PurePosixPath("/backup")

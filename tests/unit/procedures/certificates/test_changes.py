@@ -10,16 +10,16 @@ import pytest
 from cryptography import x509
 
 from requorum.changes import ChangeFailedError
-from requorum.changes.certificates import (
+from requorum.changes.files import WriteFile
+from requorum.facts.pki import ca
+from requorum.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
+from requorum.procedures.certificates.changes import (
     InstallCertificates,
     MakeRequest,
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
 )
-from requorum.changes.files import WriteFile
-from requorum.facts.pki import ca
-from requorum.facts.pki.certificate_requests import FOLDER, PLACED, TARGETS, CertificateRequests
 from tests.unit.builders import facts
 from tests.unit.ca_folder import JOINER, ME, NAMES, SIGNER, Place, make
 from tests.unit.local_shell import stand_in

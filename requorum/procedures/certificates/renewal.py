@@ -14,7 +14,6 @@ from urllib.parse import urlsplit
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from requorum.diagnosis.preflight.signers import Signer, explain_no_signer, find_signer, host_time
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
@@ -22,6 +21,7 @@ from requorum.facts.pki.ca import certificates_of, public_pem
 from requorum.facts.pki.certificates import PAIRS, RENEWAL, matches_name, missing_usages, names_in, trusted_by
 from requorum.facts.pki.kubeadm_pki import CLIENTS
 from requorum.problems import Problem
+from requorum.procedures.certificates.signers import Signer, explain_no_signer, find_signer, host_time
 
 LOOPBACK = ("localhost", "127.0.0.1", "::1")
 """kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""

@@ -20,8 +20,9 @@ from requorum.etcd.storage.usage import Usage, estimate_usage
 from requorum.facts.host import HostFacts
 from requorum.facts.state.agreement import Agreement
 from requorum.operations.marker import marker_for
-from requorum.procedures import inspection, space
-from requorum.procedures.space import FreeSpace, RaiseQuota
+from requorum.procedures import inspection
+from requorum.procedures.quota import procedure as space
+from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.remote import Remote
 from requorum.request import Request
 from runbook import test_full_quota as steps

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from requorum.changes import Change
 from requorum.changes.membership import DisarmNoSpace
-from requorum.changes.space import Compact, Defragment
 from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, has_quota_flag, seconds_to_load
 from requorum.facts.host import HostFacts
 from requorum.operations.etcd import change_settings
+from requorum.procedures.quota.changes import Compact, Defragment
 from requorum.runtimes.registry import runtime_of
 
 

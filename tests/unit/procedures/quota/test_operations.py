@@ -10,8 +10,8 @@ from typing import NoReturn, cast
 import pytest
 
 from requorum.changes import ChangeFailedError
-from requorum.engine.survey import usage
-from requorum.operations.space import defragment
+from requorum.procedures.quota import facts as usage
+from requorum.procedures.quota.operations import defragment
 from requorum.remote import Remote, RemoteError
 from tests.unit.builders import healthy
 from tests.unit.kubeadm_manifest import MANIFEST

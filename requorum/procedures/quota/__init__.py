@@ -1,0 +1,1 @@
+"""A full quota: free space in the database, and raise the quota."""
