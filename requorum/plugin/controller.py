@@ -23,14 +23,14 @@ from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.platforms.registry import platforms_for
-from requorum.plugin import early_fence, options, passwords, put_back, signals
+from requorum.plugin import early_changes, options, passwords, signals
 from requorum.plugin.early_changes import EarlyChange, EarlyChangeError
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
-from requorum.plugin.output.brief_failures import FailedStep, describe_failures
 from requorum.plugin.output.brief_steps import BriefFollower
 from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flowed, labelled, sentence, unique
 from requorum.plugin.output.pytest_output import quieten_pytest, take_failures
 from requorum.plugin.output.readiness import ASSUMPTION
@@ -161,13 +161,13 @@ class Controller(StepRunner):
             self._evidence.render_killed_runs()
         with reporting_progress(run, self._write, self._status):
             inspection.examine(run, breaking, may_go_ahead=may_change)
-            if run.unanswered and (put_back.find_sources(run) or early_fence.find_unfenced(run)):
+            if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
                 inspection.examine(run, breaking)
         try:
-            if may_change and not run.request.undelete and put_back.find_sources(run):
-                self._change_early(put_back.put_data_back, breaking)
-            if may_change and early_fence.find_unfenced(run):
-                self._change_early(early_fence.fence_hosts, breaking)
+            if may_change and not run.request.undelete and early_changes.find_sources(run):
+                self._change_early(early_changes.put_data_back, breaking)
+            if may_change and early_changes.find_unfenced(run):
+                self._change_early(early_changes.fence_hosts, breaking)
         finally:
             inspection.record_survey(run)
         self._show_survey()

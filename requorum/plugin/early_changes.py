@@ -1,4 +1,10 @@
-"""Confirm and journal the changes that a run makes before its verdict has selected any step."""
+"""The changes that come before the steps, each under a confirmation of its own. Neither deletes any data.
+
+The verdict selects the steps, and it cannot be given while a member's data is not in its directories. So deleted or
+misplaced files are put back first, and the hosts are then surveyed again.
+
+A refused run has no steps either. With `--fence`, it keeps dangerous hosts stopped while the operator resolves the refusal.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +13,28 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
+from requorum import invocation
 from requorum.audit.journal.records import Planned, PlannedStep, StepBegan, StepEnded
 from requorum.changes.base import Change
+from requorum.diagnosis.assessment.selection import select_history
+from requorum.diagnosis.hazards.blockers import find_blockers
+from requorum.diagnosis.hazards.deleted_data import processes_to_save
+from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
+from requorum.diagnosis.keep_stopped import UNFENCED, is_fenceable
+from requorum.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
+from requorum.facts.machine.process import Process
+from requorum.operations.fence import fence_host
+from requorum.operations.put_back import put_back
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.confirm import FRESH_SECONDS, NotConfirmedError, ask
+from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.screen import Write
+from requorum.problems import Problem
 from requorum.procedures import inspection
+from requorum.procedures.registry import means_of
+from requorum.procedures.restore.salvage.procedure import is_restoring
 
 EarlyChange = Callable[[Run, pytest.Config, Write, str], None]
 
@@ -26,7 +47,7 @@ class EarlyChangeError(Exception):
         self.advice = advice
 
 
-def confirm_and_lock(
+def _confirm_and_lock(
     run: Run, config: pytest.Config, write: Write, breaking: str, describe: Callable[[Run], str]
 ) -> None:
     """Have a description confirmed, lock the hosts, and verify that it still holds."""
@@ -40,7 +61,7 @@ def confirm_and_lock(
             raise NotConfirmedError("The cluster has changed since you confirmed.", RERUN)
 
 
-def apply_on_hosts(
+def _apply_on_hosts(
     run: Run, name: str, number: float, title: str, changes: Mapping[str, list[Change]]
 ) -> dict[str, str]:
     """Apply each host's changes as a journaled step, even if another host's have failed. Return the errors by host."""
@@ -55,3 +76,93 @@ def apply_on_hosts(
         if error:
             errors[one.host] = error
     return errors
+
+
+def find_sources(run: Run) -> dict[str, Process | str]:
+    """Return, by host, the process or directory whose files this run puts back. No approved plan covers that."""
+    reached, inventory = list(run.reached.values()), run.inventory
+    if run.mode != "recovery" or run.approved_plan or is_restoring(run):
+        return {}
+    sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.decisions.accept_loss)}
+    if sources and _has_undecided_clusters(run):  # One that serves may be unrelated, and in the inventory by mistake.
+        sources = {name: source for name, source in sources.items() if not run.reached[name].api.is_healthy}
+    if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):
+        sources.setdefault(inventory.decisions.survivor, path)
+    is_blocked = sources and (runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory))
+    return {} if is_blocked else sources
+
+
+def _has_undecided_clusters(run: Run) -> bool:
+    reached = list(run.reached.values())
+    has_several = len({facts.cluster_id for facts in reached} - {None}) > 1
+    return has_several and bool(select_history(run.inventory, reached, means_of(run)).problems)
+
+
+def put_data_back(run: Run, config: pytest.Config, write: Write, breaking: str) -> None:
+    """Confirm, lock the hosts and put the files back. Raises NotConfirmedError, LockedError and EarlyChangeError."""
+    _confirm_and_lock(run, config, write, breaking, _describe_put_back)
+    changes = {name: put_back(run.reached[name], source, run.name) for name, source in find_sources(run).items()}
+    if errors := _apply_on_hosts(run, "put_back", 9, "Put the member's data back", changes):
+        text = "\n".join(f"The data of {name} could not be put back: {error}" for name, error in errors.items())
+        raise EarlyChangeError(text, f"Do not stop or restart etcd there. Correct the cause. {RERUN}")
+    write("", "")
+
+
+def _describe_put_back(run: Run) -> str:
+    parts = [f"This run will first put data of cluster {run.inventory.cluster} back in place."]
+    for name, source in find_sources(run).items():
+        directory = run.reached[name].conf.data_dir
+        if isinstance(source, Process):
+            what = (
+                f"etcd (process {source.pid}) is running on files that were deleted or moved, and may exit at any moment. "
+                f"It will be frozen, its open files will be copied to {directory}, and it will then be killed. "
+                "If the quorum needs this member, writes stop until the recovery has restored it. "
+                "If no member can start from its files, the cluster has to be salvaged."
+            )
+            if run.reached[name].v2.has_keys and any(file.is_deleted for file in source.only_open):
+                what += " These files may lack older v2 keys. Such keys are lost unless another member has them."
+        else:
+            what = (
+                f"etcd will be stopped, and {source} will be copied to {directory}. "
+                "If that is an old copy, later writes that no other member has are lost."
+            )
+        parts.append(labelled("Put back:", f"{name}. {what}"))
+    closing = (
+        f"Files that are in the way are moved aside. {invocation.name('abort')} does not undo this. "
+        "The run then surveys the hosts again, and asks before it changes anything else."
+    )
+    return "\n".join([*parts, wrap(closing, "")])
+
+
+def find_unfenced(run: Run) -> dict[str, Problem]:
+    """Return, by host, the problems that this run resolves with a fence. No approved plan covers that."""
+    reached, inventory, found = list(run.reached.values()), run.inventory, run.current_diagnosis
+    if not inventory.decisions.fence or run.approved_plan:
+        return {}
+    if runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory):
+        return {}
+    # A refusal also lists problems that assume decisions which the operator has not made yet.
+    present = (found.rollback or diagnose(inventory, run.survey, means=means_of(run))).problems
+    shown = (one for one in (found.rollback or found).problems if one in present)
+    return {one.host: one for one in shown if one.code in UNFENCED and is_fenceable(run.reached[one.host])}
+
+
+def fence_hosts(run: Run, config: pytest.Config, write: Write, breaking: str) -> None:
+    """Confirm, lock the hosts and fence them. Raises NotConfirmedError, LockedError and EarlyChangeError."""
+    _confirm_and_lock(run, config, write, breaking, _describe_fence)
+    changes = {name: fence_host(run.reached[name]) for name in find_unfenced(run)}
+    if errors := _apply_on_hosts(run, "early_fence", 9.5, "Fence the emptied or removed member", changes):
+        text = "\n".join(f"{name} could not be fenced: {error}" for name, error in errors.items())
+        raise EarlyChangeError(text, f"Start no other member. Correct the cause. {RERUN}")
+    write(labelled("fenced", ", ".join(changes)) + "\n", "")
+
+
+def _describe_fence(run: Run) -> str:
+    hosts = (labelled("Fence:", f"{name}. {one.summary}") for name, one in find_unfenced(run).items())
+    closing = (
+        "etcd will be stopped there, and will stay stopped until a recovery brings the member back. "
+        f"Its data is not changed. {invocation.name('abort')} does not undo this."
+    )
+    return "\n".join(
+        [f"This run will first fence hosts of cluster {run.inventory.cluster}.", *hosts, wrap(closing, "")]
+    )

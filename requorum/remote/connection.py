@@ -1,23 +1,25 @@
-"""Open one SSH connection: reach the host, verify its key and log in. No key is trusted on first use."""
+"""An SSH connection: reach the host, verify its key, log in, and run each command in a channel of its own."""
 
 from __future__ import annotations
 
 import logging
 import os
+import select
 import socket
 import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, as_completed, wait
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
-from typing import TypeVar
+from typing import BinaryIO, TypeVar
 
 import paramiko
 
 from requorum.inventory.resolve import resolve_within
 from requorum.remote.auth import OnLocked, OutOfAttemptsError, log_in
+from requorum.remote.channel import CHUNK, SessionLostError, SessionRefusedError, Sink, read_blocks
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import (
     ChangedHostKeyError,
@@ -26,10 +28,8 @@ from requorum.remote.errors import (
     UnknownHostKeyError,
     UnreachableError,
 )
-from requorum.remote.host_key import prefer_known, verify
+from requorum.remote.host_key import lookup, prefer_known, verify
 from requorum.remote.jump_queue import JumpQueue, shared_slot
-from requorum.remote.known_hosts import lookup
-from requorum.remote.ssh_session import SshSession, open_session
 
 KEEPALIVE_SECONDS = 15
 TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long without an acknowledgement
@@ -49,6 +49,7 @@ os.register_at_fork(after_in_child=_jump_queues.clear)  # the logins in them do 
 # paramiko logs tracebacks from its own thread, which would end up on the terminal and in pytest's reports. The same
 # errors reach us as exceptions. Disabling propagation is not enough, because pytest also captures such loggers.
 logging.getLogger("paramiko").setLevel(logging.CRITICAL)
+_PACKET_OVERHEAD = 64  # what paramiko subtracts from the host's packet size
 
 
 @dataclass(slots=True)
@@ -336,3 +337,109 @@ def connect(
         if through is not None:
             through.close()
         raise
+
+
+def open_session(transport: paramiko.Transport, seconds: float) -> paramiko.Channel:
+    """Open a channel for one command. If this raises SessionLostError or SessionRefusedError, nothing was run."""
+    try:
+        return transport.open_session(timeout=seconds)
+    except paramiko.ChannelException as error:
+        raise SessionRefusedError(
+            f"the host refuses another session on this connection ({error.text})",
+            "Raise MaxSessions in the host's sshd_config.",
+        ) from None
+    except (paramiko.SSHException, EOFError, OSError) as error:
+        raise SessionLostError(
+            f"no new session in {seconds:g} s: {error or type(error).__name__}", sent=False
+        ) from None
+
+
+def _start(channel: paramiko.Channel, transport: paramiko.Transport, command: str, seconds: float) -> None:
+    if channel.closed:
+        raise SessionLostError("the connection ended before the command was sent", sent=False)
+    # paramiko waits for the host's reply without a timeout, and a host that lost power never replies.
+    watchdog = threading.Timer(seconds, transport.close)
+    watchdog.daemon = True
+    watchdog.start()
+    try:
+        channel.exec_command(command)
+    except (paramiko.SSHException, EOFError, OSError) as error:
+        if transport.is_active():
+            raise SessionRefusedError(
+                "the host refuses to run a command", "Check sshd_config for a ForceCommand that applies to this user."
+            ) from None
+        raise SessionLostError(
+            f"the connection ended as the command was sent ({error or type(error).__name__})"
+        ) from None
+    finally:
+        watchdog.cancel()
+
+
+def _drain(channel: paramiko.Channel, stdout: Sink, stderr: Sink) -> bool:
+    """Forward what has arrived, and return whether there was any. The streams take turns, so that neither waits."""
+    has_read = False
+    while channel.recv_ready() or channel.recv_stderr_ready():
+        has_read = True
+        if channel.recv_ready():
+            stdout.write(channel.recv(CHUNK))
+        if channel.recv_stderr_ready():
+            stderr.write(channel.recv_stderr(CHUNK))
+    return has_read
+
+
+@dataclass(frozen=True, slots=True)
+class SshSession:
+    """A `Session` over SSH."""
+
+    channel: paramiko.Channel
+
+    def relay(self, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
+        """Start the command, and forward its output."""
+        channel = self.channel
+        deadline = time.monotonic() + seconds
+        poll = select.poll()
+        poll.register(channel.fileno(), select.POLLIN)
+        _start(channel, channel.get_transport(), command, seconds)
+        yield
+        ended = False
+        while not ended:
+            remaining = deadline - time.monotonic()
+            if remaining <= 0:
+                raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
+            poll.poll(remaining * 1000)
+            # This is checked before draining, so that no final bytes are missed.
+            ended = bool(channel.eof_received or channel.closed)
+            if _drain(channel, stdout, stderr):
+                deadline = time.monotonic() + seconds
+            yield
+
+    def answer(self, line: bytes) -> None:
+        """Reply to a prompt."""
+        with suppress(OSError, EOFError, paramiko.SSHException):
+            self.channel.sendall(line)
+
+    def send_input(self, data: bytes, file: BinaryIO | None) -> None:
+        """Send the command's input, and end it."""
+        channel = self.channel
+        try:
+            channel.sendall(data)
+            # One packet's worth at a time, because sendall copies all that is left after each packet.
+            for block in read_blocks(file, channel.out_max_packet_size - _PACKET_OVERHEAD) if file else ():
+                channel.sendall(block)
+            channel.shutdown_write()
+        except (OSError, EOFError, paramiko.SSHException):
+            # The script ended without reading all of it, or the connection is gone: the reader finds out which.
+            return
+
+    def wait(self, seconds: float) -> int:
+        """Return the exit code."""
+        if not self.channel.status_event.wait(seconds):
+            raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
+        if self.channel.exit_status < 0:
+            # This also happens if sshd or the outermost shell was killed, so the command may still be running.
+            raise SessionLostError("the connection ended before the command's exit code arrived")
+        return self.channel.exit_status
+
+    def close(self) -> None:
+        """Close the channel."""
+        self.channel.close()

@@ -23,7 +23,7 @@ from paramiko.pkey import PublicBlob
 from requorum.remote import certificate, credentials
 from requorum.remote.credentials import Secret
 from requorum.remote.endpoint import Endpoint
-from requorum.remote.known_hosts import fingerprint
+from requorum.remote.host_key import fingerprint
 
 AGENT_SECONDS = 30.0
 """How long to wait for the agent. It serves no other login while it waits for a key touch or `ssh-add -c`."""

@@ -28,9 +28,8 @@ from requorum.runtimes.base import (
     kill_if_hung,
     numeric_user,
 )
-from requorum.runtimes.docker_daemon import DisableRestarts
+from requorum.runtimes.engines import DisablePodmanRestarts, DisableRestarts
 from requorum.runtimes.image_tools import ExtractTools
-from requorum.runtimes.podman_restart import DisablePodmanRestarts
 from requorum.runtimes.units import UnitRuntime
 
 ARMED = "/run/requorum-force"

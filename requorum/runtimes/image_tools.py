@@ -8,7 +8,7 @@ from requorum.changes.base import Change, quote
 from requorum.facts.containers.docker import START_ALONE
 from requorum.facts.deployment.image_files import IMAGE_FILES
 from requorum.facts.deployment.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
-from requorum.runtimes.docker_daemon import IS_DORMANT
+from requorum.runtimes.engines import IS_DORMANT
 
 _NAMES = ("etcd", "etcdctl")
 _OPTIONAL = "etcdutl"

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from requorum.plugin.scheduling.ordering import Place, Placed, groups_of
-from requorum.plugin.scheduling.permits import CONTROLLER, DIRECTORY, Gate, Permits
+from requorum.plugin.scheduling.scheduler import CONTROLLER, DIRECTORY, Gate, Permits
 from tests.plugin import small_runbook
 from tests.plugin.small_runbook import Rehearsal
 

@@ -21,8 +21,7 @@ from requorum.engine.run import Run
 from requorum.facts.machine.nearby_data import NearbyData
 from requorum.inventory.decisions import DecisionError, with_decisions
 from requorum.operations.put_back import put_back
-from requorum.plugin.early_fence import find_unfenced
-from requorum.plugin.put_back import find_sources
+from requorum.plugin.early_changes import find_sources, find_unfenced
 from requorum.problems import Problem
 from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.histories import HistoryRepair

@@ -13,8 +13,8 @@ from requorum import invocation
 from requorum.audit.journal.records import CONFIRMATION, Confirmed
 from requorum.engine.run import Run
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
+from requorum.plugin.output.pytest_output import uncaptured
 from requorum.plugin.output.screen import Write, is_brief
-from requorum.plugin.output.uncaptured import uncaptured
 from requorum.plugin.signals import STOP_SIGNALS
 from requorum.plugin.steps.step import Step
 from requorum.procedures import inspection

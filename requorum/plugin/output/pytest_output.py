@@ -1,10 +1,13 @@
-"""Turn off the parts of pytest's own output that Requorum replaces."""
+"""Turn off the parts of pytest's own output that Requorum replaces, and suspend its capture for a prompt."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 
 import pytest
+
+from requorum.plugin.output.progress_hooks import DISPLAY
 
 
 def quieten_pytest(config: pytest.Config, *, is_brief: bool) -> None:
@@ -35,3 +38,20 @@ def take_failures(config: pytest.Config) -> Sequence[pytest.TestReport]:
         taken += [report for report in reports if isinstance(report, pytest.TestReport)]
         reports[:] = [report for report in reports if not isinstance(report, pytest.TestReport)]
     return taken
+
+
+@contextmanager
+def uncaptured(config: pytest.Config) -> Iterator[None]:
+    """Read input from the operator's terminal inside this block, and show no progress.
+
+    Afterwards input is captured again but output is not, which is how pytest starts a session. Otherwise pytest would
+    hold back its own output.
+    """
+    capture = config.pluginmanager.getplugin("capturemanager")
+    capture.suspend_global_capture(in_=True)
+    try:
+        with config.stash[DISPLAY].paused() if DISPLAY in config.stash else nullcontext():
+            yield
+    finally:
+        capture.resume_global_capture()
+        capture.suspend_global_capture()

@@ -19,7 +19,7 @@ import pytest
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Noted, Planned, Record, StepEnded
 from requorum.plugin import passwords
-from requorum.plugin.output.uncaptured import uncaptured
+from requorum.plugin.output.pytest_output import uncaptured
 
 if TYPE_CHECKING:
     from requorum.engine.run import Run

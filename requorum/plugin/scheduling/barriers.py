@@ -1,7 +1,7 @@
 """Order and barriers: a step finishes on all its hosts before the next starts, and a failure blocks the later steps.
 
 In a single process this plugin lets each item start or skips it. Under pytest-xdist it decides in the controller which
-group of items may start; `scheduler.Lanes` carries that out and `permits.Gate` enforces it in the workers.
+group of items may start; `scheduler.Lanes` carries that out and `scheduler.Gate` enforces it in the workers.
 
 Every item ends in one of four ways: with its own reports; as BLOCKED (skipped); as INTERRUPTED (failed, effect unknown);
 or with a call of `on_not_run` if the run was stopped.
@@ -18,8 +18,7 @@ import pytest
 from requorum.plugin.options import private_directory
 from requorum.plugin.scheduling import ordering
 from requorum.plugin.scheduling.ordering import Placed, PlaceOf
-from requorum.plugin.scheduling.permits import CONTROLLER, DIRECTORY, Gate, Permits
-from requorum.plugin.scheduling.scheduler import Lanes
+from requorum.plugin.scheduling.scheduler import CONTROLLER, DIRECTORY, Gate, Lanes, Permits
 from requorum.plugin.signals import STOP_SIGNALS
 
 if TYPE_CHECKING:

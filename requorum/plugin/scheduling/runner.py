@@ -29,7 +29,7 @@ from requorum.engine.run import Run
 from requorum.plugin import options
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
 from requorum.plugin.output.layout import flatten, unique
-from requorum.plugin.scheduling import barriers, guards, selection
+from requorum.plugin.scheduling import barriers, selection
 from requorum.plugin.scheduling.barriers import interrupted_by
 from requorum.plugin.scheduling.concurrent import ConcurrentHosts
 from requorum.plugin.scheduling.ordering import Place
@@ -130,7 +130,7 @@ class StepRunner:
             if self.sites:
                 self.sites.require_usable(collected)
             self._collected = [_as_function(item) for item in collected if step_of(item)]
-            guards.require_own_host(self._collected, options.PROJECT / "conftest.py")
+            selection.require_own_host(self._collected, options.PROJECT / "conftest.py")
 
     @pytest.hookimpl(specname="pytest_collection_finish", tryfirst=True)
     def pytest_write_plan(self, session: pytest.Session) -> None:
@@ -149,7 +149,7 @@ class StepRunner:
             hostless = [item for item in self._collected if host_of(item) == NOWHERE]
             with self._journaling_refusals():
                 left_out = self.sites.left_out(self._collected) if self.sites else ()
-                guards.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless], left_out)
+                selection.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless], left_out)
 
     @contextmanager
     def _journaling_refusals(self) -> Iterator[None]:

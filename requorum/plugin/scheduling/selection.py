@@ -1,15 +1,27 @@
-"""Choose the hosts on which a step runs, and those on which a check is reported as skipped."""
+"""Choose the hosts on which a step runs, and verify before the first step that the collected ones are complete."""
 
 from __future__ import annotations
+
+import ast
+from collections.abc import Iterable, Sequence
+from pathlib import Path
 
 import pytest
 
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.coverage import missing_quorum, unreadable_hosts
+from requorum.plugin.options import usage_error
+from requorum.plugin.outcome import UNCHANGED
+from requorum.plugin.output.layout import plural
 from requorum.plugin.scheduling import readiness
+from requorum.plugin.site import fixtures
+from requorum.plugin.site.nodes import site_of
 from requorum.plugin.steps.step import Step
 from requorum.procedures.registry import Procedures
+
+_SKIPPING = ("skip", "skipif", "xfail")
+"""The marks with which a plugin can keep a step from running."""
 
 
 def targets(run: Run, step: Step) -> list[object]:
@@ -26,3 +38,54 @@ def targets(run: Run, step: Step) -> list[object]:
     if reason:
         reasons = dict.fromkeys(reasons, reason)
     return [pytest.param(name, marks=pytest.mark.skip(reason=why)) if why else name for name, why in reasons.items()]
+
+
+def require_own_host(items: Iterable[pytest.Function], conftest: Path) -> None:
+    """Raise UsageError if a step's `host` fixture is not the one defined in `conftest`, or the one for sites."""
+    for item in items:
+        # This applies even if no step requests `host`, because testinfra's own fixtures and modules do.
+        for definition in (item.session._fixturemanager.getfixturedefs("host", item) or ())[-1:]:
+            file = definition.func.__code__.co_filename
+            if Path(file).resolve() != (Path(fixtures.__file__).resolve() if site_of(item) else conftest):
+                raise usage_error(
+                    f"The `host` fixture of {item.nodeid} comes from {file}, not from Requorum.",
+                    f"It would act on the control node. Remove that definition. {UNCHANGED}",
+                )
+
+
+def require_all_steps(
+    directory: Path, collected: Sequence[pytest.Function], selected: Sequence[pytest.Item], left_out: Sequence[str] = ()
+) -> None:
+    """Raise UsageError if a step of the runbook is missing.
+
+    Options, settings (``-o python_functions=...``) and other plugins can all drop steps.
+
+    Args:
+        directory: the runbook.
+        collected: the steps that pytest collected.
+        selected: the steps that remain after every plugin has had its turn.
+        left_out: the site steps that pytest did not collect.
+    """
+    shipped = [item for item in collected if site_of(item) is None]
+    names = {(item.path.name, item.originalname) for item in shipped}
+    missing = [f"{file}::{name}" for file, name in _steps_in_source(directory) if (file, name) not in names]
+    remaining = {item.nodeid for item in selected}
+    missing += [item.nodeid for item in collected if item.nodeid not in remaining]
+    missing += [item.nodeid for item in shipped if any(mark.name in _SKIPPING for mark in item.iter_markers())]
+    missing += left_out
+    if missing:
+        raise usage_error(
+            "A recovery must run every step, in order.",
+            f"{plural(len(missing), 'step')} would be left out, starting with {missing[0]}.",
+            f"Remove the option, setting or plugin that causes this. {UNCHANGED}",
+        )
+
+
+def _steps_in_source(directory: Path) -> list[tuple[str, str]]:
+    """Return the file and function name of every step, by parsing the runbook's source."""
+    return [
+        (path.name, node.name)
+        for path in sorted(directory.glob("test_*.py"))
+        for node in ast.parse(path.read_bytes()).body
+        if isinstance(node, ast.FunctionDef) and node.name.startswith("test_")
+    ]

@@ -20,15 +20,16 @@ from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
+from requorum.facts.machine import activity
 from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.site.actions import SiteAction
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
 from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
-from requorum.plugin.steps.logged_errors import with_logged_errors
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.remote.recording import recorded_errors
 from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
 
@@ -249,6 +250,19 @@ def journal_failure(error: JournalError, context: StepContext) -> Failure:
     return _with_full_disks(failure, context.run)
 
 
+def _with_logged_errors(failure: Failure, run: Run) -> Failure:
+    """Add the errors in the host's service log, if the failure's advice has the command that shows that log."""
+    facts, errors = run.reached.get(failure.host), list[str]()
+    if facts is not None and facts.advisor.log_command(facts) in failure.advice:
+        with suppress(RemoteError, JournalError):  # The failure itself matters more.
+            log = run.remotes[facts.name].run(activity.ERRORS_COMMAND, seconds=15).stdout
+            errors = [one for one in activity.parse_errors(recorded_errors(log)) if one not in failure.found]
+    quoted = "\n  ".join(
+        ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
+    )
+    return replace(failure, details=(*failure.details, quoted)) if errors else failure
+
+
 def _with_full_disks(failure: Failure, run: Run) -> Failure:
     """Add any full disks to a failure. Freeing space becomes the first thing to do."""
     full = full_disks.find(run, failure.host, failure.found)
@@ -305,7 +319,7 @@ class _Phase:
             return
         run, failure = current_step().run, self._failure(error, effect)
         if run.mode != "plan" and not isinstance(error, JournalError):
-            failure = _with_full_disks(with_logged_errors(failure, run), run)
+            failure = _with_full_disks(_with_logged_errors(failure, run), run)
         failure = self._roll_back(failure)
         with suppress(JournalError):  # the failure still reaches the terminal
             self._end("failed", failure)

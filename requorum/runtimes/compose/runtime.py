@@ -26,8 +26,14 @@ from requorum.runtimes.base import (
     kill_if_hung,
     numeric_user,
 )
-from requorum.runtimes.compose.changes import FenceService, RemoveForce, StartService, StopService, UnfenceService
-from requorum.runtimes.compose.force import force_changes
+from requorum.runtimes.compose.changes import (
+    FenceService,
+    RemoveForce,
+    StartService,
+    StopService,
+    UnfenceService,
+    force_changes,
+)
 
 _UP = "up -d --no-deps --force-recreate"
 _NO_POLICY = r"""sed -i -E 's/("RestartPolicy":)\{[^}]*\}/\1{"Name":"no"}/'"""

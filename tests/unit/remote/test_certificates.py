@@ -15,8 +15,7 @@ import pytest
 from requorum.inventory import EtcdHost
 from requorum.remote import ChangedHostKeyError, LoginRefusedError, Remote, RemoteError, UnknownHostKeyError
 from requorum.remote.endpoint import resolve
-from requorum.remote.host_key import verify
-from requorum.remote.known_hosts import lookup
+from requorum.remote.host_key import lookup, verify
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]

@@ -13,7 +13,7 @@ from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
 from requorum.remote import ChangedHostKeyError, Remote, UnknownHostKeyError
-from requorum.remote.known_hosts import lookup
+from requorum.remote.host_key import lookup
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, fingerprint, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]

@@ -27,7 +27,7 @@ from requorum.remote import (
     harmless,
 )
 from requorum.remote import script as wire
-from requorum.remote.ssh_session import open_session
+from requorum.remote.connection import open_session
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true
 
 Connect = Callable[[EtcdHost], Remote]

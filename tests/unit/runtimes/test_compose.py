@@ -13,7 +13,7 @@ from requorum.etcd.config.compose.project import Difference, Project
 from requorum.etcd.config.compose.rendered import Mount, Rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.facts.host import HostFacts
-from requorum.runtimes.compose.force import force_changes
+from requorum.runtimes.compose.changes import force_changes
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import data, emptied, facts
 

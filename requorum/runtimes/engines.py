@@ -1,4 +1,4 @@
-"""The two ways in which Docker's daemon starts etcd by itself: socket activation and a restart policy."""
+"""The ways in which a container engine starts etcd by itself: Docker's socket activation, and a restart policy."""
 
 from __future__ import annotations
 
@@ -53,3 +53,27 @@ esac"""
     def seconds(self) -> float:
         """The sum of the script's timeouts."""
         return 58
+
+
+@dataclass(frozen=True)
+class DisablePodmanRestarts(Change):
+    """Remove a stopped container's restart policy. Old versions of Podman cannot, so the container is removed there.
+
+    Otherwise podman-restart.service starts a fenced etcd at boot. The volumes stay.
+    Nothing needs to be undone: each start of the unit creates a new container, with the policy.
+    """
+
+    container: str
+
+    def describe(self) -> str:
+        return f"podman update --restart=no {quote(self.container)} || podman rm {quote(self.container)}"
+
+    def test(self) -> str:
+        return f"""case $(timeout -k 1 10 podman container inspect \\
+  -f 'policy={{{{.HostConfig.RestartPolicy.Name}}}}.' {quote(self.container)} 2>&1) in
+  *policy=no.* | *policy=.* | *'no such container'*) ;;
+  *) return 1;;
+esac"""
+
+    def act(self) -> str:
+        return self.describe()
