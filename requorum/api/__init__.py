@@ -67,6 +67,7 @@ from requorum.engine.backups.fetch import (
 )
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
 from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
+from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
 from requorum.engine.host import Host
@@ -127,7 +128,6 @@ from requorum.plugin.steps.waiting import (
     wait_until_writable,
 )
 from requorum.problems import Problem
-from requorum.procedures.abort.fixture import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.certificates.procedure import CertificateRepair, unresponsive_members
 from requorum.procedures.certificates.renewal import needs_restart

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from requorum.engine.fixtures.baseline import HostBaseline
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.procedures.abort.fixture import HostBaseline
 from requorum.remote import CONTROL_NODE_LABEL, LocalRunner
 from requorum.remote.testinfra import Service, TestinfraHost
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.platforms.ansible.fixture import AnsibleGroup
@@ -11,7 +12,6 @@ from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin.state import run_of
-from requorum.procedures.abort.fixture import ClientBaselines, HostBaseline
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.v2.fixture import V2Store
 

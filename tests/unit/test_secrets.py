@@ -16,7 +16,6 @@ from requorum.audit.text import visible
 from requorum.changes.base import ChangeFailedError
 from requorum.changes.executor import RunCommand
 from requorum.changes.files import EditFile, WriteFile
-from requorum.changes.local import EditLocalFile
 from requorum.etcd.config import env_file
 from requorum.facts.containers import manifest
 from requorum.facts.deployment import config_files
@@ -25,6 +24,7 @@ from requorum.parsing.env_file import Dialect, variables
 from requorum.parsing.file_secrets import redact_env_file
 from requorum.parsing.unit_file import directives
 from requorum.platforms.ansible import ini
+from requorum.platforms.ansible.changes import EditLocalFile
 from requorum.platforms.flannel import facts as flannel
 from requorum.platforms.openshift import api, config
 from requorum.platforms.openshift import facts as openshift

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
-from requorum.changes.local import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.platforms.ansible import edits
+from requorum.platforms.ansible.changes import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
 from requorum.platforms.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record
 from requorum.platforms.ansible.groups import NotEditableError
 from requorum.platforms.ansible.inventory import GROUP

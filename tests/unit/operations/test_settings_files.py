@@ -20,6 +20,7 @@ from requorum.changes.settings import EditSettings, ReloadSettings
 from requorum.diagnosis.preflight.capacity import check_quota
 from requorum.diagnosis.preflight.hosts import check_host, check_joinable
 from requorum.diagnosis.wording import etcdctl
+from requorum.engine.fixtures.baseline import HostBaseline
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig
@@ -27,12 +28,11 @@ from requorum.etcd.config.unit import UnitSource
 from requorum.facts import marker
 from requorum.facts.host import HostFacts
 from requorum.operations.backup import BackupPaths, copy_of
-from requorum.procedures.abort.fixture import HostBaseline
 from requorum.procedures.abort.rules import rollback_actions
 from tests.unit.builders import emptied, healthy, leaderless, machine, name, peer, recovery_marker, stopped
 from tests.unit.diagnosis.preflight.test_capacity import GIB, of_size
+from tests.unit.engine.fixtures.test_baseline import aborting
 from tests.unit.local_shell import LocalShell, stand_in
-from tests.unit.procedures.abort.test_fixture import aborting
 
 SECRET = "hunter2-s3cret"
 ALL = ",".join(f"m{n}={peer(n)}" for n in range(3))

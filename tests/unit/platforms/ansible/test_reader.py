@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError
-from requorum.changes.local import CopyLocalFile, EditLocalFile
 from requorum.platforms.ansible import reader as ansible_reader
+from requorum.platforms.ansible.changes import CopyLocalFile, EditLocalFile
 from requorum.platforms.ansible.facts import RECORD_NAME, Original
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
 
