@@ -6,8 +6,8 @@ For each change it journals the intent, applies the change, and journals the out
 from __future__ import annotations
 
 import os
-import threading
 from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import wait
 from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -21,6 +21,7 @@ from requorum.facts.host import HostFacts
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
 from requorum.remote.recording import recorded_command, recorded_errors
 from requorum.remote.testinfra import run_for_step
+from requorum.threads import start_daemon
 
 _Reply = TypeVar("_Reply")
 
@@ -130,26 +131,14 @@ class Executor:
         if self._model is not None or len(by_host) < 2:
             self.apply(change for own in by_host.values() for change in own)
             return
-        errors: dict[str, BaseException] = {}
-
-        def apply_on(host: str) -> None:
-            try:
-                self.apply(by_host[host])
-            except BaseException as error:  # noqa: BLE001 (raised again in the calling thread)
-                errors[host] = error
-
-        # Daemon threads, so that Ctrl-C does not wait for a long change.
-        threads = [threading.Thread(target=copy_context().run, args=(apply_on, host), daemon=True) for host in by_host]
         try:
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join()
+            results = [start_daemon(copy_context().run, self.apply, own) for own in by_host.values()]
+            wait(results)
         except BaseException:
             self.close()
             raise
-        if errors:
-            raise next(errors[host] for host in by_host if host in errors)
+        for result in results:
+            result.result()
 
     def attempt(self, changes: Iterable[Change]) -> str:
         """Apply the changes until one fails, and return the reason; empty if all succeeded.

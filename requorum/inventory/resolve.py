@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import socket
-import threading
 from collections.abc import Callable, Collection
-from concurrent.futures import Future, wait
+from concurrent.futures import wait
 
 from requorum.inventory.address import canonical_address
 from requorum.inventory.model import Host, Inventory
 from requorum.inventory.problem import InventoryProblem, quoted
 from requorum.inventory.ssh_config import Settings, look_up
+from requorum.threads import start_daemon
 
 Resolver = Callable[[str], Collection[str]]
 """Return the addresses of a name. Raises OSError if it has none."""
@@ -28,7 +28,7 @@ def resolve_name(name: str) -> tuple[str, ...]:
 
 def resolve_within(name: str, seconds: float) -> Collection[str]:
     """Return the addresses of a name. Raises OSError if it has none, or if the resolver does not respond in time."""
-    lookup = _start_lookup(name, resolve_name)
+    lookup = start_daemon(resolve_name, name)  # It can block for minutes if the name server is down.
     if not wait([lookup], seconds).done:
         raise socket.gaierror(socket.EAI_AGAIN, f"no response from the resolver within {seconds:g} s")
     return lookup.result()
@@ -46,7 +46,7 @@ def find_duplicates(
     its name is resolved at the far end. A HostName in ssh_config replaces the address.
     """
     targets = _targets(inventory)
-    lookups = {name: _start_lookup(name, resolver) for name in {target.hostname for target in targets.values()}}
+    lookups = {name: start_daemon(resolver, name) for name in {target.hostname for target in targets.values()}}
     resolved = {lookup for lookup in wait(lookups.values(), deadline).done if lookup.exception() is None}
     problems: list[InventoryProblem] = []
     owners: dict[tuple[str, int], Host] = {}
@@ -77,17 +77,3 @@ def _targets(inventory: Inventory) -> dict[str, Settings]:
         for name, found in look_up(hosts).items()
         if isinstance(found, Settings) and not found.jumps and found.get("proxycommand") in (None, "none")
     }
-
-
-def _start_lookup(name: str, resolver: Resolver) -> Future[Collection[str]]:
-    """Resolve a name in a daemon thread, because a lookup can block for minutes if the name server is down."""
-    lookup: Future[Collection[str]] = Future()
-
-    def run() -> None:
-        try:
-            lookup.set_result(resolver(name))
-        except OSError as error:
-            lookup.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return lookup

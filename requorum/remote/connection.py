@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, as_completed, wait
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import BinaryIO, TypeVar
 
 import paramiko
@@ -30,6 +31,7 @@ from requorum.remote.errors import (
 )
 from requorum.remote.host_key import lookup, prefer_known, verify
 from requorum.remote.jump_queue import JumpQueue, shared_slot
+from requorum.threads import start_daemon
 
 KEEPALIVE_SECONDS = 15
 TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long without an acknowledgement
@@ -107,19 +109,6 @@ def no_response(hop: Endpoint, endpoint: Endpoint) -> UnreachableError:
     return _at_jump_host(error, hop, endpoint) if hop in endpoint.jumps else error
 
 
-def _start_socket(address: str, port: int, seconds: float) -> Future[socket.socket]:
-    attempt: Future[socket.socket] = Future()
-
-    def run() -> None:
-        try:
-            attempt.set_result(socket.create_connection((address, port), timeout=seconds))
-        except Exception as error:  # noqa: BLE001 - `result` raises it
-            attempt.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return attempt
-
-
 def _discard_socket(attempt: Future[socket.socket]) -> None:
     if attempt.exception() is None:
         attempt.result().close()
@@ -132,7 +121,7 @@ def _open_socket(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket
         wait(attempts[-1:], NEXT_ADDRESS_SECONDS)
         if any(one.done() and one.exception() is None for one in attempts):
             break
-        attempts.append(_start_socket(address, endpoint.port, seconds))
+        attempts.append(start_daemon(partial(socket.create_connection, timeout=seconds), (address, endpoint.port)))
     with waiting(endpoint):
         chosen = next((one for one in as_completed(attempts) if one.exception() is None), attempts[-1])
         for other in set(attempts) - {chosen}:

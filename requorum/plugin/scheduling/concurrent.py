@@ -10,9 +10,8 @@ Site steps, other fixtures, marks and another plugin's `pytest_runtest_setup` th
 from __future__ import annotations
 
 import inspect
-import threading
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from functools import partial
 
 import pytest
@@ -22,6 +21,7 @@ from requorum.engine.run import Run
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
 from requorum.remote.step_local import own_step
+from requorum.threads import start_daemon
 
 _OF_A_HOST = frozenset({"host", "etcd", "client", "former"})
 """The fixtures that are made from the run and a host's name."""
@@ -73,21 +73,13 @@ class ConcurrentHosts:
     def run(self, group: Sequence[pytest.Function], call: Call) -> None:
         """Run every item of the group, whose first is set up, and wait for all. An interruption leaves the threads running."""
         bodies = {item: self._bind(group[0], self._place_of(item).host) for item in group}
-        results: dict[pytest.Function, Future[object]] = {item: Future() for item in group}
 
-        def run_one(item: pytest.Function) -> None:
-            try:
-                with own_step():
-                    results[item].set_result(call(item, bodies[item]))
-            except BaseException as error:  # noqa: BLE001 (raised again by `result`)
-                results[item].set_exception(error)
+        def run_one(item: pytest.Function) -> object:
+            with own_step():
+                return call(item, bodies[item])
 
-        # Daemon threads, so that Ctrl-C does not wait for a long change.
-        threads = [threading.Thread(target=run_one, args=(item,), name=item.name, daemon=True) for item in group]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        results = {item: start_daemon(run_one, item, name=item.name) for item in group}
+        wait(results.values())
         self._results |= results
 
     def _bind(self, first: pytest.Function, host: str) -> Callable[[], object]:

@@ -6,10 +6,9 @@ import math
 import os
 import posixpath
 import shlex
-import threading
 import time
 from collections.abc import Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -34,6 +33,7 @@ from requorum.procedures.restore.snapshots import host_files as snapshot_files
 from requorum.procedures.restore.snapshots.found import FoundSnapshot, needs_snapshot, with_snapshots
 from requorum.procedures.restore.snapshots.host_files import IGNORED, NEWEST, SnapshotFile
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
+from requorum.threads import start_daemon
 
 READ_SECONDS = 15
 """How long the files of one directory are read. The remaining ones are listed without a revision."""
@@ -69,16 +69,11 @@ def search_bucket(inventory: Inventory) -> tuple[list[FoundSnapshot], str]:
 
 @cache
 def _search_bucket(url: S3Url, cluster: str) -> tuple[list[FoundSnapshot], str]:
-    listed: Future[list[Backup]] = Future()
+    def read() -> list[Backup]:
+        newest = open_backups(url, cluster, quick=True).backups(_NEWEST_IN_BUCKET)
+        return [one for one in newest if one.has_whole_snapshot()]
 
-    def read() -> None:
-        try:
-            newest = open_backups(url, cluster, quick=True).backups(_NEWEST_IN_BUCKET)
-            listed.set_result([one for one in newest if one.has_whole_snapshot()])
-        except BaseException as error:  # noqa: BLE001  # `result` raises it
-            listed.set_exception(error)
-
-    threading.Thread(target=read, name="requorum-bucket", daemon=True).start()  # it must not delay the exit
+    listed = start_daemon(read, name="requorum-bucket")
     try:
         if wait([listed], BUCKET_SECONDS).done:
             return list(map(describe_backup, listed.result())), ""

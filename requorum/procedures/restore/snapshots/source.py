@@ -5,9 +5,7 @@ from __future__ import annotations
 import difflib
 import re
 import shlex
-import threading
 from collections.abc import Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
@@ -33,6 +31,7 @@ from requorum.procedures.restore.snapshots.search import (
 )
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.remote.watch import STALL_SECONDS, watch_read
+from requorum.threads import start_daemon
 
 _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""
@@ -64,9 +63,7 @@ class SnapshotSource:
         self._is_upload, self._identities = is_upload, identities
         self._text, self._cluster, self._remotes = text, cluster, remotes
         self._cleanup = ExitStack()
-        self._outcome: Future[Outcome] = Future()
-        # A daemon thread, so that Ctrl-C does not have to wait for a download.
-        threading.Thread(target=self._run, name="requorum-snapshot", daemon=True).start()
+        self._outcome = start_daemon(self._run, name="requorum-snapshot")
 
     def result(self) -> Outcome:
         """Wait, then return the snapshot, or None and the reason. Raises LocalDiskFullError."""
@@ -76,14 +73,12 @@ class SnapshotSource:
         """Remove the temporary copy."""
         self._cleanup.close()
 
-    def _run(self) -> None:
+    def _run(self) -> Outcome:
         try:
-            self._outcome.set_result((self._read(), ()))
+            return self._read(), ()
         except SnapshotError as error:
             self.close()
-            self._outcome.set_result((None, (error.problem,)))
-        except BaseException as error:  # noqa: BLE001  # `result` raises it
-            self._outcome.set_exception(error)
+            return None, (error.problem,)
 
     @cached_property
     def _temporary(self) -> Path:
