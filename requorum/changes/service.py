@@ -263,10 +263,15 @@ done"""
 
 @dataclass(frozen=True)
 class StartEtcd(Start):
-    """Start etcd's unit and wait until etcd is ready. With Type=notify, that means that it has a leader.
+    """Start etcd's unit, wait until etcd is ready, and then remove Requorum's `--force-new-cluster` and fence.
 
-    A forced start keeps the fence in place, in case the host reboots before the election. Once etcd is ready, the same
-    command removes both the fence and `--force-new-cluster`.
+    With Type=notify, etcd is ready once it has a leader. The removal matters after a forced start, whose drop-in overrides
+    the fence until the next reboot:
+
+    - It must not come earlier. A host that reboots before the election has to stay fenced from its old peers.
+    - It must not be a command of its own. A lost connection would leave the flag for the next start to use.
+
+    Nothing is removed if the start fails, or if etcd was ready already. See `operations.etcd.leave_running_without_force`.
     """
 
     patience: float = 60
@@ -284,23 +289,35 @@ class StartEtcd(Start):
         return f"{SERVES}{active} && serves" if self.poll else active
 
     def act(self) -> str:
-        seconds = int(self.patience)
+        return self._launch() + self._wait_until_ready() + self._remove_force_and_fence()
+
+    def _launch(self) -> str:
         adjust = _adjust_start(self.unit, int(self.seconds), keeps_image=self.keeps_image)
-        runtime = RuntimeFacts(unit=self.unit)
-        exit_if_stalled = self.exit_if_stalled(has_failed='[ "$state" = ActiveState=failed ]')
         return f"""{self.define_is_receiving()}{adjust}{WATCH_LOG}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
-end=$((SECONDS + {seconds}))
+"""
+
+    def _wait_until_ready(self) -> str:
+        """Return shell code that ends the action unless etcd becomes ready. `holds` sets `$state` (see `test`)."""
+        seconds, has_failed = int(self.patience), '[ "$state" = ActiveState=failed ]'
+        return f"""end=$((SECONDS + {seconds}))
 is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
-{exit_if_stalled}# Join the start job, so that systemd reports its end without polling. The result is checked below.
+{self.exit_if_stalled(has_failed)}\
+# Join the start job, so that systemd reports its end without polling. The result is checked below.
 timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do
-  if [ "$state" = ActiveState=failed ] || keeps_failing || is_late; then
+  if {has_failed} || keeps_failing || is_late; then
     show_failure
     return 1
   fi
   sleep 0.1
-done{force_only_once(self.host) if self.poll else ""}
+done"""
+
+    def _remove_force_and_fence(self) -> str:
+        """Return shell code that removes the flag from etcd.conf, then the files of the forced start and the fence."""
+        runtime = RuntimeFacts(unit=self.unit)
+        unforce_settings = force_only_once(self.host) if self.poll else ""  # OpenShift's container has it in etcd.conf
+        return f"""{unforce_settings}
 rm -rf {last_drop_in(self.unit)} {COPIES} || return 1
 left=$(ls -d {ENVIRONMENT} {runtime.force} {runtime.guard} {runtime.fence} 2>/dev/null)
 [ -z "$left" ] || {{  # sync, so that a power loss cannot bring the fence back
@@ -382,7 +399,7 @@ def _with_boot_state(facts: HostFacts, state: str) -> HostFacts:
 
 
 def started(facts: HostFacts) -> HostFacts:
-    """Return a host's simulated facts once its etcd is serving."""
+    """Return a host's simulated facts once its etcd is serving, and the start has removed the flag and the fence."""
     if facts.unit.active == "active" and facts.processes:
         return facts
     environ = {"ETCD_FORCE_NEW_CLUSTER": "true"} if facts.unit.forced else {}
