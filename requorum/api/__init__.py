@@ -66,7 +66,7 @@ from requorum.engine.backups.fetch import (
     temporary_space_notes,
 )
 from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
-from requorum.engine.comparisons.survivor import BumpCheck, compare_with_backup, not_compared_note
+from requorum.engine.comparisons.survivor import compare_with_backup, not_compared_note
 from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
@@ -103,7 +103,6 @@ from requorum.plugin.steps.backups import (
     copy_data,
     read_revision,
     record_snapshot,
-    remove_partial_copies,
     save_log,
     save_snapshot,
 )
@@ -128,6 +127,7 @@ from requorum.plugin.steps.waiting import (
     wait_until_writable,
 )
 from requorum.problems import Problem
+from requorum.procedures.bump.fixture import BumpCheck
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.certificates.procedure import CertificateRepair, unresponsive_members
 from requorum.procedures.certificates.renewal import needs_restart
@@ -334,3 +334,11 @@ def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
         )
         for address in etcd.unreachable_peer_urls(peer)
     ]
+
+
+def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
+    """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
+    if error := executor.attempt(operations.backup.remove_partial_copies(facts)):
+        note(f"Incomplete copies remain in the backup directory: {error}")
+    if error := executor.attempt(operations.bump.discard_unused(facts)):
+        note(f"An unused copy remains in the data directory: {error}")

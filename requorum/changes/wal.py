@@ -124,21 +124,6 @@ stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside
 
 
 @dataclass(frozen=True)
-class RemoveKeys(CommitWal):
-    """Append records that delete keys. The plan and the report show the keys instead of the bytes."""
-
-    keys: tuple[bytes, ...]
-    v2_keys: tuple[bytes, ...]
-    added_terms: int
-
-    def describe(self) -> str:
-        lines = ["append to the WAL:"]
-        for verb, keys in (("del", self.keys), ("rm", self.v2_keys)):
-            lines += [f"{verb} {quote(repr(key)[2:-1])}" for key in keys]
-        return "\n".join(lines + [f"raise the Raft term by {self.added_terms}"] * bool(self.added_terms))
-
-
-@dataclass(frozen=True)
 class VerifyOnCopy(Change):
     """Start a sandbox etcd on a copy of the data with the record appended, and compare its keys with a prediction."""
 

@@ -4,37 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.preflight.requirements import check_sandbox
-from requorum.diagnosis.verdict.members import classify, classify_outage
-from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker, is_learner
-from requorum.inventory import Inventory
 from requorum.procedures.restore.versions import restore_tool_version
-
-
-def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool:
-    """Return whether a client may have seen a revision that a forced start of `survivor` does not keep.
-
-    That is ruled out only if every quorum includes a voter whose WAL was read, and the survivor keeps all of those WALs.
-    """
-    hosts = classify(inventory, survey)
-    chosen = next((candidate for candidate in hosts.candidates if candidate.name == survivor), None)
-    # An interrupted forced start has hidden who the voters were. Removed members may have continued on their own.
-    if chosen is None or chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
-        return True
-    keeps_all = chosen.last_kept == chosen.last[1] and all(other.last <= chosen.last for other in hosts.candidates)
-    has_unread_data = bool(describe_uninspected(hosts.reached, inventory, chosen.revision))
-    return has_unread_data or not keeps_all or not classify_outage(hosts).has_every_commit
-
-
-def uses_kubernetes(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
-    """Return whether the inventory lists masters, kubeadm runs a member, or recent writes include Kubernetes objects."""
-    has_objects = any(f.on_disk is not None and f.on_disk.is_kubernetes for f in reached)
-    return bool(inventory.masters) or has_objects or any(f.advisor.implies_control_plane for f in reached)
 
 
 def can_bump_in_database(facts: HostFacts) -> bool:

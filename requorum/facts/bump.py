@@ -16,6 +16,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Marker, Restore
 from requorum.facts.restore import Stage, stage_of
 from requorum.facts.state.api import Hash, parse_hash
+from requorum.remote import Remote, harmless
 from requorum.remote.watch import watch_read
 
 
@@ -148,3 +149,9 @@ cat /dev/null {shlex.quote(snap_dir)}/*.snap {shlex.quote(wal_dir)}/*.wal | tr -
   LC_ALL=C grep -cazP '"Path":"/[12]/|\x12(\x03PUT|\x04POST)\x1a[\s\S]{{1,2}}/[12]/' > /dev/null
 if [ "${{PIPESTATUS[*]}}" = '0 0 1' ]; then echo no; else echo yes; fi"""
     return watch_read("Look for v2 keys", 0, script)
+
+
+def has_v2_data(remote: Remote, facts: HostFacts) -> bool:
+    """Return whether a member may have v2 keys or users. True if that cannot be determined. Raises RemoteError."""
+    command = harmless(v2_data_command(facts.conf.snap_dir, facts.conf.wal_dir))
+    return remote.run(command, seconds=300).stdout.strip() != "no"

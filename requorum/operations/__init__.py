@@ -12,12 +12,10 @@ from requorum.operations import (
     pod_log,
     restart,
 )
-from requorum.procedures.bump import operations as bump
 
 __all__ = [
     "addresses",
     "backup",
-    "bump",
     "etcd",
     "fence",
     "image_tools",

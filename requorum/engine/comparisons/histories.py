@@ -18,10 +18,10 @@ from requorum.engine.survey.member_data import stored_digests
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
+from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
-from requorum.procedures.bump.rules import has_v2_data
 from requorum.remote import Remote, UnexpectedOutputError
 
 _KEYS_SHOWN = 5

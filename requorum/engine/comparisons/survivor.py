@@ -8,13 +8,10 @@ from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar
 
 from requorum import invocation
-from requorum.changes import Change
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import command as command_line
 from requorum.engine.comparisons.hashes import (
-    SMALL_BYTES,
     DatabaseFile,
     count_keys,
     has_hashes_of_copy,
@@ -23,17 +20,12 @@ from requorum.engine.comparisons.hashes import (
 )
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.survey.member_data import fetched_store, predict_keys
+from requorum.engine.survey.member_data import fetched_store
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.bump import ForcedCopy, aside_id, is_bumped, parse_forced_copy, revision_of
-from requorum.facts.marker import DatabaseBump, Restore
+from requorum.facts.bump import ForcedCopy, is_bumped, parse_forced_copy
 from requorum.facts.state.database import read_database
-from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
-from requorum.procedures.bump.changes import Force
-from requorum.procedures.bump.operations import stage, staged_snap_dir
-from requorum.procedures.bump.rules import has_v2_data
 from requorum.remote import RemoteError, UnexpectedOutputError, harmless
 
 Result = TypeVar("Result")
@@ -75,7 +67,8 @@ def compare_with_backup(cluster: Cluster) -> tuple[list[Problem], str]:
     return problems, "" if is_bumped(cluster.survivor.surveyed) else skipped
 
 
-def _report_path(cluster: Cluster) -> str:
+def forced_copy_path(cluster: Cluster) -> str:
+    """Return the file on the survivor that stores the `ForcedCopy`."""
     return str(cluster.backup.directory / f"etcd-bump-{cluster.recovery}.txt")
 
 
@@ -84,7 +77,9 @@ def _read_forced_copy(cluster: Cluster) -> ForcedCopy | None:
     if cluster.marker.database_bump is None:
         return None
     remote = cluster.run.remotes[cluster.survivor.name]
-    result = remote.run(f"cat {shlex.quote(_report_path(cluster))}", seconds=30)  # not recorded: the output has keys
+    result = remote.run(
+        f"cat {shlex.quote(forced_copy_path(cluster))}", seconds=30
+    )  # not recorded: the output has keys
     copy = parse_forced_copy(result.stdout)
     return copy if copy and cluster.survivor.status.revision >= copy.bumped else None
 
@@ -180,80 +175,3 @@ def retry_once(read: Callable[[], Result]) -> Result:
         return read()
     except RemoteError:
         return read()
-
-
-class BumpCheck:
-    """The checks of the survivor's bump. Under `--plan`, etcd is not stopped, and those that need that read nothing."""
-
-    advice = (
-        "Fix what was found, then run the same command again.\n"
-        "To finish without a bump, set `bump_revision: false` under `etcd:` in the inventory first."
-    )
-
-    def __init__(self, cluster: Cluster) -> None:
-        if cluster.marker.any_bump is None:
-            raise RuntimeError("this recovery does not bump the revision")
-        self.record: DatabaseBump | Restore = cluster.marker.any_bump
-        self._cluster, self._facts = cluster, cluster.survivor.surveyed
-        self._remote = cluster.run.remotes[self._facts.name]
-        self.old_data = f"{self._facts.conf.data_dir}/{aside_directory(aside_id(cluster.recovery))}"
-        """The directory to which the data from before the bump is moved."""
-
-    def stage_forced_copy(self) -> list[Change]:
-        """Return the changes that force and bump a copy of the stopped survivor's data."""
-        cluster, facts = self._cluster, self._facts
-        force = Force(
-            str(cluster.backup.database(facts)),
-            _report_path(cluster),
-            has_unapplied_writes=cluster.survivor.data.unapplied_writes != 0,
-            hashes=facts.supports_hash and database_bytes(facts) > SMALL_BYTES,
-        )
-        return stage(facts, cluster.recovery, self.record, force)
-
-    def check_nothing_lost(self) -> list[Problem]:
-        """Return a problem if the stopped survivor has anything that the bump would lose, or apply at another revision."""
-        if not self._cluster.run.changes:
-            return []
-        if isinstance(self.record, Restore) and self._facts.enables_v2 and has_v2_data(self._remote, self._facts):
-            reason = "A client has written v2 data since the survey."
-        else:
-            reason = self._describe_unapplied_writes()
-        summary = f"The revision was not bumped, because data would be lost. {reason}"
-        return [Problem("bump-would-lose-data", self._facts.name, summary)] if reason else []
-
-    def _describe_unapplied_writes(self) -> str:
-        """Return how the database is behind the WAL, as after a kill; empty if it has every write."""
-        data = self._cluster.survivor.data
-        if data.error or data.log is None:
-            return f"The data cannot be read: {data.description}."
-        if data.unapplied_writes == 0:
-            return ""
-        try:  # Before 3.5, a write that changes nothing does not advance the consistent index.
-            expected = predict_keys(self._remote, self._facts, data, data.log.last_index).revision
-        except DataError as error:
-            return f"The effect of the last WAL entries cannot be predicted: {error}."
-        if expected == data.revision:
-            return ""
-        return f"The database is at revision {data.revision}, but the WAL leads to revision {expected}."
-
-    def staged_revision(self) -> int:
-        """Return the revision to which the staged database was bumped. Raises UnexpectedOutputError if it was not."""
-        if not self._cluster.run.changes:
-            return 0
-        snap = staged_snap_dir(self._facts, self._cluster.recovery)
-        try:
-            db = read_database(self._remote, snap, read_db())
-            if db.compact_revision <= max(self.record.bump, revision_of(self._facts)):
-                raise DataError(f"revision {db.revision}, compacted at {db.compact_revision}")
-        except DataError as error:
-            expected = f"a bumped and compacted database in {snap}"
-            raise UnexpectedOutputError(
-                self._facts.name, expected=expected, found=str(error), advice=self.advice
-            ) from None
-        return db.compact_revision  # the revision is higher if a lease has expired in the sandbox
-
-    def compare_with_old_data(self, bumped_revision: int) -> tuple[list[Problem], str]:
-        """Compare the survivor's keys with the data that was moved aside. The result is that of `compare_with_backup`."""
-        command = f"ls -dv {shlex.quote(self.old_data)}/[0-9]*/member/snap/db | tail -n 1"
-        database = self._remote.run(harmless(command), seconds=30).stdout.strip()
-        return compare_with_database(self._cluster, database, bumped_revision)

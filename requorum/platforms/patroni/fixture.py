@@ -9,7 +9,7 @@ from dataclasses import replace
 from requorum import bundle, progress
 from requorum.backups.snapshot_file import read_local
 from requorum.changes import Change
-from requorum.changes.wal import Append, RemoveKeys, VerifyOnCopy
+from requorum.changes.wal import Append, VerifyOnCopy
 from requorum.diagnosis.preflight.capacity import CORRUPT, seconds_to_load
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
@@ -31,6 +31,7 @@ from requorum.etcd.storage.wal.removal import committed_records, removal_request
 from requorum.facts.host import HostFacts
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import aside_directory
+from requorum.platforms.patroni.changes import RemoveKeys
 from requorum.platforms.patroni.facts import parse_states, search_command, states_command
 from requorum.platforms.patroni.rules import cannot_remove, check_election, choose_kept_keys
 from requorum.problems import Problem

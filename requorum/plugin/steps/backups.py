@@ -59,14 +59,6 @@ def record_snapshot(etcd: EtcdMember, cluster: Cluster, when: Literal["before", 
     note_each([ClientHost(cluster.run, etcd.name).snapshot_fallback(directory)])
 
 
-def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
-    """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
-    if error := executor.attempt(operations.backup.remove_partial_copies(facts)):
-        note(f"Incomplete copies remain in the backup directory: {error}")
-    if error := executor.attempt(operations.bump.discard_unused(facts)):
-        note(f"An unused copy remains in the data directory: {error}")
-
-
 def save_log(executor: Executor, facts: HostFacts, cluster: Cluster, label: str) -> None:
     """Save etcd's service log where the next start would delete it. A failure is noted and does not stop the run."""
     if error := executor.attempt(operations.pod_log.save(facts, cluster.backup, label)):

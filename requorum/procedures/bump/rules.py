@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from requorum.diagnosis.bump import (
-    can_bump_in_database,
-    find_absent_quorum,
-    may_lose_writes,
-    uses_kubernetes,
-)
+from requorum.diagnosis.bump import can_bump_in_database, find_absent_quorum
+from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
+from requorum.diagnosis.verdict.members import classify, classify_outage
+from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.run import Run
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
-from requorum.facts.bump import bump_of, includes_bump, is_bumped, recorded_bumps, revision_of, v2_data_command
+from requorum.facts.bump import (
+    bump_of,
+    has_v2_data,
+    includes_bump,
+    is_bumped,
+    recorded_bumps,
+    revision_of,
+)
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
+from requorum.inventory import Inventory
 from requorum.procedures.restore.versions import restore_tool_version
-from requorum.remote import Remote, harmless
 
 
 def add_forced_bump(run: Run) -> Diagnosis:
@@ -80,12 +86,6 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
     return decision, _restore(run, survivor, decision.amount) if decision.amount else None
 
 
-def has_v2_data(remote: Remote, facts: HostFacts) -> bool:
-    """Return whether a member may have v2 keys or users. True if that cannot be determined. Raises RemoteError."""
-    command = harmless(v2_data_command(facts.conf.snap_dir, facts.conf.wal_dir))
-    return remote.run(command, seconds=300).stdout.strip() != "no"
-
-
 def _lag(survivor: HostFacts, reached: list[HostFacts]) -> int:
     """Return how far the survivor may be behind a revision that is known to have existed."""
     if survivor.on_disk is None:
@@ -107,3 +107,24 @@ def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
         bump=amount,
         absent=tuple(name for name in run.inventory.host_names if name != survivor.name),
     )
+
+
+def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool:
+    """Return whether a client may have seen a revision that a forced start of `survivor` does not keep.
+
+    That is ruled out only if every quorum includes a voter whose WAL was read, and the survivor keeps all of those WALs.
+    """
+    hosts = classify(inventory, survey)
+    chosen = next((candidate for candidate in hosts.candidates if candidate.name == survivor), None)
+    # An interrupted forced start has hidden who the voters were. Removed members may have continued on their own.
+    if chosen is None or chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
+        return True
+    keeps_all = chosen.last_kept == chosen.last[1] and all(other.last <= chosen.last for other in hosts.candidates)
+    has_unread_data = bool(describe_uninspected(hosts.reached, inventory, chosen.revision))
+    return has_unread_data or not keeps_all or not classify_outage(hosts).has_every_commit
+
+
+def uses_kubernetes(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
+    """Return whether the inventory lists masters, kubeadm runs a member, or recent writes include Kubernetes objects."""
+    has_objects = any(f.on_disk is not None and f.on_disk.is_kubernetes for f in reached)
+    return bool(inventory.masters) or has_objects or any(f.advisor.implies_control_plane for f in reached)

@@ -12,12 +12,12 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.bump import uses_kubernetes
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
+from requorum.procedures.bump.rules import uses_kubernetes
 from requorum.procedures.restore.salvage.hosts import HostProvider
 from requorum.procedures.restore.salvage.sandbox import replay
 from requorum.procedures.restore.snapshots.source import SnapshotSource

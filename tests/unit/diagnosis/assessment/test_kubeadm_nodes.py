@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.bump import may_lose_writes, uses_kubernetes
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
+from requorum.procedures.bump.rules import may_lose_writes, uses_kubernetes
 from tests.unit.builders import (
     conf,
     data,

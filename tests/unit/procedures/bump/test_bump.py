@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from requorum import operations
+from requorum.api import operations
 from requorum.diagnosis.assessment.histories import are_contradictory
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.preflight.hosts import check_host
