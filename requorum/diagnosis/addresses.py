@@ -33,8 +33,6 @@ from requorum.procedures.certificates.orders import certificate_orders, kinds_to
 
 @dataclass(frozen=True)
 class _Network:
-    """The addresses of one host, and what names resolve to there."""
-
     addresses: Collection[str]
     resolved: Mapping[str, Collection[str]]
 
@@ -102,11 +100,8 @@ def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
 def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[str]], *, stalled: bool) -> HostFacts:
     """Return a host's facts with `move` set and the new address in `conf`, if its member has moved.
 
-    Args:
-        facts: The host, with its settings as they are written.
-        address: The host's address in the inventory.
-        resolved: What `names_to_resolve` resolve to on that host.
-        stalled: The result of `is_stalled`.
+    `facts` must have the settings as they are written, and `address` is the one in the inventory. `resolved` has what
+    `names_to_resolve` resolve to on that host, and `stalled` is the result of `is_stalled`.
     """
     conf, own, network = facts.conf, _own_entry(facts), _Network(facts.machine.addresses, resolved)
     is_taken = any(set(member.peer_urls) & set(conf.peer_urls) for member in _listed(facts) if member != own)
@@ -318,7 +313,6 @@ def pending_updates(quorum: Quorum) -> list[str]:
 
 
 def obstacles(hosts: Hosts, survivor: str, staying: Collection[str]) -> list[Problem]:
-    """Return why the hosts in `staying`, which are to be members, cannot run on their new addresses."""
     moved = [(facts, move) for facts, move in _moved(hosts) if facts.name in staying]
     problems = [_unknown_address(facts, move, hosts) for facts, move in moved if not move.new]
     problems += [problem for facts, move in moved for problem in _check_editable(facts, move)]

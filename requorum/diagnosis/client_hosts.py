@@ -25,11 +25,9 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 ClientSurvey = Mapping[str, ClientHostFacts | UnreachableHost]
-"""The survey of the client-only hosts, by name."""
 
 
 def unreachable_client_hosts(client_hosts: ClientSurvey) -> tuple[str, ...]:
-    """Return the names of the client-only hosts that could not be surveyed."""
     return tuple(name for name, facts in client_hosts.items() if isinstance(facts, UnreachableHost))
 
 

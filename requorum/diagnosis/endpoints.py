@@ -39,7 +39,6 @@ def host_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
 
 
 def _peers(facts: HostFacts) -> list[tuple[str, str]]:
-    """Return the pairs of member name and peer URL in a host's configuration, member list and data."""
     listed: list[Member | DbMember] = [*facts.api.members.members] if facts.api.members else []
     listed += facts.data.members if facts.data else ()
     return [*facts.conf.initial_cluster, *((one.name, url) for one in listed for url in one.peer_urls)]
@@ -149,7 +148,6 @@ def unknown_urls(name: str, client: ClientState, known: HostAddresses) -> list[s
 
 
 def check_endpoints_known(name: str, client: ClientState, known: HostAddresses) -> list[Problem]:
-    """Return a problem for each endpoint of a client that refers to no host of the inventory."""
     return [
         Problem(
             "client-unknown-endpoint",

@@ -19,7 +19,6 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 CERTIFICATE_DAYS = 30
-"""The number of days for which a certificate should remain valid."""
 
 _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
@@ -146,7 +145,6 @@ def boot_state_note(facts: HostFacts) -> str:
 
 
 def member_lists(reached: Sequence[HostFacts]) -> dict[str, str]:
-    """Return the cluster ID and member list that each responding member reports, as comparable text."""
     return {
         facts.name: f"cluster {listed.cluster_id:x}: {', '.join(sorted(f'{m.hex_id} {m.name}' for m in listed.members))}"
         for facts in reached

@@ -74,7 +74,6 @@ def as_sentence(text: str) -> str:
 
 
 def names_of(hosts: Iterable[HostFacts]) -> str:
-    """Return the names of hosts, separated by commas."""
     return ", ".join(facts.name for facts in hosts)
 
 
@@ -84,7 +83,6 @@ def member_name(member: Member | DbMember) -> str:
 
 
 def member_names(members: Iterable[Member | DbMember]) -> str:
-    """Return the names of members, separated by commas."""
     return ", ".join(map(member_name, members))
 
 

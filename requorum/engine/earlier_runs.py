@@ -78,7 +78,6 @@ def _collect(own: Path, recoveries: Mapping[str, str], found: dict[str, RunOutli
 def _add(
     directory: Path, recoveries: Mapping[str, str], names: set[str], found: dict[str, RunOutline], deadline: float
 ) -> None:
-    """Add the outline of the run in `directory` if it belongs to the recoveries, or if that cannot be ruled out."""
     name, path = directory.name, directory / "journal.jsonl"
     try:
         report = _read(path, deadline)

@@ -40,7 +40,6 @@ def assumed_outages(inventory: Inventory, healthy: Diagnosis, reached: Collectio
 
 
 def describe_outage(outage: Diagnosis) -> str:
-    """Return what is assumed, as a sentence."""
     if outage.verdict is Verdict.LOST:
         return f"Assuming that quorum is lost and {outage.survivor} is the survivor."
     return f"Assuming that {', '.join(outage.others)} has failed and the cluster has quorum."

@@ -27,7 +27,6 @@ class Moment(Enum):
 
 
 def diagnosis_of(roles: Roles | Run) -> Diagnosis:
-    """Return the diagnosis, for a function that serves both a role and a procedure."""
     return roles.diagnosis if isinstance(roles, Roles) else roles.current_diagnosis
 
 

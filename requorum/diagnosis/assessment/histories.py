@@ -57,17 +57,14 @@ class History:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of the hosts, sorted."""
         return tuple(sorted(facts.name for facts in self.hosts))
 
     @property
     def is_serving(self) -> bool:
-        """Whether it has a quorum."""
         return self.best.api.is_healthy
 
     @property
     def is_blank(self) -> bool:
-        """Whether no user has ever written to it."""
         return all(map(is_blank, self.hosts))
 
     def is_younger(self, other: History) -> bool:
@@ -163,7 +160,6 @@ def identity(facts: HostFacts) -> str:
 
 
 def voter_ids(facts: HostFacts) -> set[int]:
-    """Return the voters that a host lists."""
     source = facts.api.members if facts.api.is_healthy else facts.data
     return {member.id for member in source.members if not member.is_learner} if source else set()
 

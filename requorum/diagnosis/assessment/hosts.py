@@ -59,8 +59,6 @@ class Standing(Enum):
 
 @dataclass(frozen=True)
 class Assessment:
-    """The standing of one host, and why."""
-
     host: str
     standing: Standing
     member: str = ""
@@ -76,7 +74,6 @@ class Assessment:
 
 
 def assess_discarded(selection: Selection) -> list[Assessment]:
-    """Assess the hosts outside the kept history."""
     is_running = selection.kept is not None and any(f.unit.is_running or f.processes for f in selection.kept.hosts)
 
     def assess(facts: HostFacts) -> Assessment:

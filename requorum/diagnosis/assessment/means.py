@@ -18,14 +18,12 @@ class Shortfall:
     count: int = 0
     """The number of keys that are in a state there which the kept data is not known to have had."""
     keys: tuple[str, ...] = ()
-    """The first of them."""
     doubt: str = ""
     """Why the comparison is incomplete, in a full sentence."""
     has_common_key: bool = False
 
     @property
     def is_loss(self) -> bool:
-        """Whether the other history has, or may have, a write that the kept data lacks."""
         return bool(self.count or self.doubt)
 
 

@@ -20,17 +20,14 @@ def revision_of(facts: HostFacts) -> int:
 
 
 def conf_changes(facts: HostFacts) -> tuple[ConfChange, ...]:
-    """Return the membership changes in the WAL segments that were read."""
     return facts.on_disk.log.conf_changes if facts.on_disk and facts.on_disk.log else ()
 
 
 def forced_changes(facts: HostFacts) -> set[ConfChange]:
-    """Return the membership changes that a forced start has made."""
     return {change for change in conf_changes(facts) if change.forced}
 
 
 def is_restored(facts: HostFacts) -> bool:
-    """Return whether the WAL begins with a restored snapshot."""
     return facts.on_disk is not None and facts.on_disk.log is not None and facts.on_disk.log.is_restored
 
 

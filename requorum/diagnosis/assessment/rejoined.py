@@ -33,7 +33,6 @@ class RejoinedVoters:
 
     @property
     def description(self) -> str:
-        """What happened, for the evidence and the confirmation."""
         return (
             f"{names_of(self.hosts)} lost its data, rejoined under its old ID and elected {self.survivor.name}, "
             "which may have lagged."
@@ -64,7 +63,6 @@ class RejoinedVoters:
         return Selection(History((self.survivor,)), settled=self.hosts)
 
     def assess(self) -> list[Assessment]:
-        """Assess the rejoined hosts."""
         reason = "Its own data is gone. It has only what it has received since it rejoined."
         return [Assessment(facts.name, Standing.REJOINED, reason=reason) for facts in self.hosts]
 

@@ -34,8 +34,6 @@ from requorum.problems import Problem
 
 @dataclass(frozen=True)
 class Selection:
-    """The history to keep, and the others with what it lacks of each."""
-
     kept: History | None = None
     others: tuple[tuple[History, Shortfall], ...] = ()
     settled: tuple[HostFacts, ...] = ()
@@ -44,13 +42,11 @@ class Selection:
 
     @property
     def discarded(self) -> list[HostFacts]:
-        """The hosts whose data is not kept."""
         compared = (facts for history, _ in self.others for facts in history.hosts)
         return sorted((*compared, *self.settled), key=lambda facts: facts.name)
 
     @property
     def losing(self) -> list[str]:
-        """The hosts that have, or may have, a write that the kept history lacks."""
         return [name for history, lacks in self.others if lacks.is_loss for name in history.names]
 
     @property
@@ -170,7 +166,6 @@ def compare_histories(kept: History, histories: Sequence[History], compare: Comp
 
 
 def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Problem:
-    """Return the problem that asks for the flags with which a history is kept."""
     code = "split-history"
     if flags.replace:
         code = "foreign-cluster"

@@ -27,10 +27,7 @@ NOT_COMPARED = "It is down while the members' data is in doubt, so its own canno
 
 @dataclass(frozen=True)
 class Disagreement:
-    """What is done about members that differ."""
-
     hosts: tuple[str, ...]
-    """The healthy hosts."""
     evidence: tuple[str, ...]
     rejected: Mapping[str, str] = field(default_factory=dict)
     """The reason for each host whose member is replaced."""

@@ -37,7 +37,6 @@ _ACCESS_SETTINGS = (
 
 
 def find_blockers(reached: Sequence[HostFacts], inventory: Inventory) -> list[Problem]:
-    """Return what makes the facts of these hosts unreliable, or their etcd impossible to operate."""
     problems = duplicate_machines(reached, (), inventory.all_names)
     for facts in reached:
         problems += [*_unsupported(facts, inventory), *_unreliable_settings(facts), *check_process_is_current(facts)]
@@ -47,10 +46,7 @@ def find_blockers(reached: Sequence[HostFacts], inventory: Inventory) -> list[Pr
 def duplicate_machines(hosts: Sequence[AnyFacts], earlier: Sequence[AnyFacts], names: Sequence[str]) -> list[Problem]:
     """Return the hosts whose address leads to the wrong machine.
 
-    Args:
-        hosts: The hosts to check.
-        earlier: Hosts that were already checked, and to compare with as well.
-        names: The names of all hosts of the inventory.
+    They are also compared with `earlier`, which were already checked. `names` are those of all hosts of the inventory.
     """
     problems = [
         Problem(
@@ -138,10 +134,7 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
     may be started or forced, and no other quorum may be continued. A recovery of a cluster with quorum has forced no
     member and is ignored.
 
-    Args:
-        inventory: The inventory.
-        survey: What was read from its hosts.
-        members: The hosts of the running cluster. A survivor among them is judged like any other member.
+    `members` are the hosts of the running cluster. A survivor among them is judged like any other member.
     """
     markers = {
         facts.name: facts.marker
@@ -219,7 +212,6 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
 
 
 def bring_up_advice(name: str, inventory: Inventory, survey: Survey) -> str:
-    """Return what to do about a host that may have been forced and whose data is not known."""
     facts = survey.get(name)
     consequence = "The writes that it accepted since the forced start are then lost."
     if facts is None:

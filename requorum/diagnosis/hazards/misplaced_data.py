@@ -26,7 +26,6 @@ _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within
 
 
 def is_empty_host(facts: HostFacts) -> bool:
-    """Return whether no member responds, and there is no WAL other than one that etcd created on an emptied host."""
     return not facts.api.is_healthy and (not facts.has_data or (facts.data is not None and facts.data.unwritten))
 
 
@@ -92,9 +91,6 @@ def find_misplaced_data(
     """Return the empty hosts that have something which may be newer than `revision`, unless its loss is accepted.
 
     Args:
-        hosts: The hosts to check.
-        inventory: The inventory.
-        survey: All hosts.
         revision: The highest revision of a database that has its WAL; 0 if there is none.
         max_revision: The highest revision that the unapplied entries of those WALs can produce.
     """
@@ -166,7 +162,6 @@ def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
 
 
 def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, str]:
-    """Return the summary and the remedy for a host that may have newer data."""
     conf = facts.conf
     if f"{conf.data_dir}/member/wal" in facts.machine.nearby_data:
         summary = f"There is a WAL in {conf.data_dir}/member/wal, but none in {conf.wal_dir}."

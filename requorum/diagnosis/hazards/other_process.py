@@ -55,7 +55,6 @@ def member_processes(facts: HostFacts) -> list[Process]:
 
 
 def other_processes(facts: HostFacts) -> list[Process]:
-    """Return the etcd processes that are known not to be the member."""
     own = member_processes(facts)
     return [one for one in facts.processes if is_other_etcd(facts, one) or (own and one not in own)]
 

@@ -22,7 +22,6 @@ _CERTIFICATE_LINE = command("auth: {cert: /path/on/the/hosts/root.crt, key: /pat
 
 
 def accepts_common_name(facts: HostFacts) -> bool:
-    """Return whether a member takes the common name of a client certificate for the user."""
     uses_tls = any(url.startswith("https:") for url in facts.conf.client_urls)
     return uses_tls and facts.conf.get("client-cert-auth") in TRUE
 
@@ -38,7 +37,6 @@ def _ignores_password(facts: HostFacts) -> bool:
 
 
 def denial(facts: HostFacts, auth: EtcdAuth | None, error: str) -> Problem:
-    """Return the problem of a member that has refused a request with this error."""
     if auth is None:
         return _no_credentials(facts, error)
     if auth.password_source and "authentication failed" in error:

@@ -22,7 +22,6 @@ QUOTA = "quota-backend-bytes"
 HEADROOM = 64 << 20
 """The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
 SEGMENT = 64 << 20
-"""The size of a WAL segment."""
 _NEW_WAL = Use("wal", 2 * SEGMENT, "a new WAL")
 """A running etcd has preallocated the next segment too."""
 LARGE_BYTES = 100_000_000
@@ -156,7 +155,6 @@ def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> 
 
 
 def _nested_mount(facts: HostFacts, path: str) -> Problem:
-    """Return the problem of a file system that is mounted at `path`, inside the data or WAL directory."""
     conf = facts.conf
     if conf.own_wal_dir and f"{path}/".startswith(f"{conf.own_wal_dir}/"):
         # etcd creates a WAL in a sibling directory and renames that into place (wal.Create).
@@ -214,7 +212,6 @@ def quota_bytes(facts: HostFacts) -> int | None:
 
 
 def has_large_database(facts: HostFacts) -> bool:
-    """Return whether this member's database has `LARGE_BYTES` or more."""
     return database_bytes(facts) >= LARGE_BYTES
 
 

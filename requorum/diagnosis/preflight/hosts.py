@@ -43,7 +43,6 @@ LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:
 
 _PEER_URLS = "initial-advertise-peer-urls"
 _MAX_LISTED = 3
-"""How many file names a message lists before it abbreviates."""
 _DATA_ENTRY = re.compile(
     rf"(member|snap|wal|proxy|etcd|backup|{BACKUP_STEM}|lost\+found).*|.*\.(db|bak|old|tar|gz|tgz)"
 )
@@ -104,7 +103,6 @@ def check_can_back_up(facts: HostFacts, backup: PurePosixPath, *, fetches: bool)
 
 
 def not_root(host: str) -> Problem:
-    """Return the problem that commands on a host do not run as root."""
     remedy = "Log in as root, or set `sudo: true` under `ssh` in the inventory."
     return Problem("not-root", host, "Commands do not run as root.", remedy)
 
@@ -240,7 +238,6 @@ def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
 
 
 def _check_member_name(facts: HostFacts) -> list[Problem]:
-    """Return a problem if the member's name cannot be written into `initial-cluster`."""
     conf = facts.conf
     try:
         editable_paths(conf)
@@ -353,7 +350,6 @@ def consistent_index_notes(facts: HostFacts) -> list[str]:
 
 
 def check_binaries(facts: HostFacts) -> list[Problem]:
-    """Return a problem if etcd or etcdctl is missing or is an unsupported release."""
     machine, name, advice, problems = facts.machine, facts.name, facts.advisor.program_advice(facts), []
     if not machine.etcdctl_version:
         problems.append(
@@ -449,7 +445,6 @@ def check_not_forced(facts: HostFacts) -> list[Problem]:
 
 
 def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
-    """Return the start-up files, other than Requorum's, and those of `processes` that force a new cluster."""
     return [f"in {path}" for path in facts.unit.forces] + [
         f"{process.force_setting} in the running process {process.pid}" for process in processes if process.forced
     ]
@@ -504,7 +499,6 @@ def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -
 
 
 def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
-    """Return a problem if both etcd versions are known and differ in their major or minor number."""
     own, wanted = joiner.machine.etcd_version, survivor.machine.etcd_version
     if joiner.version_unknown or survivor.version_unknown or release_of(own) == release_of(wanted):
         return []

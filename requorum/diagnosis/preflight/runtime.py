@@ -47,7 +47,6 @@ def duplicate_manifests(reached: Sequence[HostFacts]) -> list[Problem]:
 
 
 def runtime_obstacles(facts: HostFacts) -> list[Problem]:
-    """Return what prevents Requorum from stopping, starting or forcing etcd on this host."""
     return facts.advisor.obstacles(facts)
 
 
@@ -70,7 +69,6 @@ def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[s
 
 
 def pending_probes(reached: Sequence[HostFacts]) -> list[str]:
-    """Return a sentence for each host on which a recovery has removed the liveness probe and not yet restored it."""
     return [
         f"{facts.name}: etcd's liveness probe has yet to be restored." for facts in reached if facts.unit.probe_removed
     ]

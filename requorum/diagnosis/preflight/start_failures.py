@@ -66,7 +66,6 @@ def check_not_masked(facts: HostFacts) -> list[Problem]:
 
 
 def port_conflicts(facts: HostFacts) -> list[Problem]:
-    """Return a problem if etcd is not running and another process listens on one of its ports."""
     taken = sorted((facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports)
     if facts.processes or not taken:
         return []
@@ -119,7 +118,6 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
-    """Return what is wrong with the certificates that the host keeps."""
     now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
     return facts.certificates.problems(
         facts.conf, now, but=facts.move.certificates if facts.move else (), host=facts.name
@@ -149,7 +147,6 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
 
 
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
-    """Return the problem that a member advertises another peer URL than the one in its membership entry, `own`."""
     conf = facts.conf
     found = conf.settings.get("initial-advertise-peer-urls")
     return Problem(
@@ -181,5 +178,4 @@ def check_peer_urls(facts: HostFacts) -> list[Problem]:
 
 
 def hosts_with_alarm(answering: Sequence[HostFacts], kind: str) -> list[str]:
-    """Return the hosts whose member reports an alarm of this kind."""
     return [f.name for f in answering if f.api.status and has_alarm(f, kind)]

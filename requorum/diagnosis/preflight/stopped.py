@@ -91,7 +91,6 @@ def _recorded_failure(facts: HostFacts) -> str:
 
 
 def recorded_start(facts: HostFacts) -> RepairWork | None:
-    """Return the unfinished start of members that the host's marker records."""
     return next((work for work in facts.marker.repairs if work.name == START), None) if facts.marker else None
 
 

@@ -22,8 +22,6 @@ from requorum.problems import Problem
 
 @dataclass(frozen=True)
 class LostSurvivor:
-    """A host that a recovery has forced, and whose data is now gone or damaged."""
-
     host: str
     recovery: str
     forced_twice: bool
@@ -39,7 +37,6 @@ class LostSurvivor:
 
     @property
     def loss(self) -> str:
-        """The loss and its cause."""
         return f"All {self.writes} are lost. {self.cause}"
 
 
@@ -86,9 +83,7 @@ def loss_with_quorum(
     """Return the loss for a cluster that has quorum. A resumed recovery knows no more about it than its first run did.
 
     Args:
-        anchor: The healthy host whose member list counts.
-        listed: That member list.
-        reached: All hosts that were reached.
+        anchor: The healthy host whose member list, `listed`, counts.
         unwritten: Emptied hosts may have bootstrapped this cluster, and a recovery has begun or is about to. Its own
             writes will hide that.
         never_joined: The hosts of initial members that are to be removed and were never in contact with this cluster.

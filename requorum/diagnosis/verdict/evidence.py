@@ -31,7 +31,6 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
 
 
 def describe_outage(outage: Outage) -> tuple[str, ...]:
-    """Return the member list that counts and the condition of each voter."""
     names = member_names(voter.member for voter in outage.voters)
     return (
         NO_QUORUM,

@@ -30,7 +30,6 @@ from requorum.problems import Problem
 
 
 def own_id(facts: HostFacts) -> int | None:
-    """Return the ID of the member on a host, from its API or its data."""
     if facts.api.status is not None:
         return facts.api.status.member_id
     return facts.data.node_id if facts.data is not None else None
@@ -254,7 +253,6 @@ def first_difference(*two: tuple[HostFacts, DataDir]) -> int:
 
 
 def _has_removed(remover: HostFacts, old: HostFacts) -> bool:
-    """Return whether the member of `old` is no longer in the cluster of `remover`."""
     old_id = own_id(old)
     if old_id is None or _cluster_id(remover) != _cluster_id(old):
         return False
@@ -358,9 +356,7 @@ class JoinRollback:
     """An interrupted rollback of a join: the survivor is forced again to drop a second voter that failed."""
 
     survivor: str
-    """The survivor's host."""
     dropped: DbMember
-    """The voter that is being dropped."""
 
 
 def unfinished_join_rollback(reached: Sequence[HostFacts]) -> JoinRollback | None:

@@ -40,8 +40,6 @@ from requorum.inventory import Inventory
 
 
 class MemberState(Enum):
-    """The condition of a member in the list that counts."""
-
     HEALTHY = auto()
     """It responds to a linearizable read."""
     JOINING = auto()
@@ -66,8 +64,6 @@ class MemberState(Enum):
 
 @dataclass(frozen=True)
 class ClassifiedMember:
-    """A member, its host and its condition."""
-
     member: Member
     host: str
     """The host's name; empty if the inventory does not list it."""
@@ -78,8 +74,6 @@ class ClassifiedMember:
 
 @dataclass(frozen=True)
 class Hosts:
-    """The etcd hosts of the inventory, classified."""
-
     inventory: Inventory
     survey: Survey
     assessments: Mapping[str, Assessment]
@@ -96,7 +90,6 @@ class Hosts:
     means: Means
 
     def having(self, standing: Standing) -> dict[str, Assessment]:
-        """Return the assessments with this standing, by host."""
         return {name: one for name, one in self.assessments.items() if one.standing is standing}
 
     @property
@@ -116,22 +109,18 @@ class Hosts:
 
     @property
     def reached(self) -> list[HostFacts]:
-        """All hosts that were reached."""
         return reached_hosts(self.survey)
 
     @property
     def current(self) -> list[HostFacts]:
-        """The reached hosts that are not stale."""
         return [facts for facts in self.reached if facts.name not in self.removed_by]
 
     @property
     def healthy(self) -> list[HostFacts]:
-        """The hosts that are not stale and whose member responds to a linearizable read."""
         return [facts for facts in self.current if facts.api.is_healthy]
 
     @property
     def staying(self) -> list[HostFacts]:
-        """The healthy hosts whose members are not replaced."""
         return [facts for facts in self.healthy if facts.name not in self.replaced]
 
 
@@ -154,17 +143,14 @@ class Quorum:
     """The hosts that report a NOSPACE alarm, unless the run is going to clear it."""
 
     def having(self, *states: MemberState) -> list[ClassifiedMember]:
-        """Return the members that are in one of these states."""
         return [member for member in self.members if member.state in states]
 
     @property
     def member_hosts(self) -> set[str]:
-        """The inventory hosts that have a listed member."""
         return {member.host for member in self.members if member.host}
 
     @property
     def failed(self) -> list[ClassifiedMember]:
-        """The members that are not healthy."""
         return [member for member in self.members if member.state is not MemberState.HEALTHY]
 
     @property
@@ -182,7 +168,6 @@ class Quorum:
 
     @property
     def joiners(self) -> set[str]:
-        """The hosts that are to join, or to finish joining."""
         new = {name for name in self.outsiders if may_join(self.hosts.inventory, name)}
         return new | {member.host for member in self.having(MemberState.JOINING)}
 
@@ -222,12 +207,10 @@ class Outage:
         return () if self.has_every_commit else tuple(member for member in self.hostless if not member.is_learner)
 
     def having(self, *states: MemberState) -> list[ClassifiedMember]:
-        """Return the voters that are in one of these states."""
         return [voter for voter in self.voters if voter.state in states]
 
     @property
     def quorum(self) -> int:
-        """The number of voters that a quorum needs."""
         return len(self.voters) // 2 + 1
 
     @property
@@ -241,7 +224,6 @@ class Outage:
 
 
 def may_join(inventory: Inventory, name: str) -> bool:
-    """Return whether the inventory allows a host to join the cluster."""
     return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
 
 

@@ -121,7 +121,6 @@ def forceable_hosts(outage: Outage) -> frozenset[str]:
 
 
 def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
-    """Return why the run does not bring back a member that has its data, next to a quorum."""
     if is_to_start(facts):
         return check_startable(facts)
     summary = f"Its member does not respond, but it has its data. {describe_failure(facts)}"
@@ -133,7 +132,6 @@ def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
 
 
 def stopped_members(quorum: Quorum) -> tuple[str, ...]:
-    """Return the hosts whose members are to be started next to a quorum."""
     intact = (one.facts for one in quorum.having(MemberState.INTACT) if one.facts)
     return tuple(facts.name for facts in in_start_order(filter(is_to_start, intact)))
 
@@ -196,7 +194,6 @@ def _has_named_data(hosts: Hosts, members: set[str]) -> bool:
 
 
 def _find_startable(outage: Outage) -> dict[int, HostFacts]:
-    """Return the hosts on which their own voter runs or is worth starting, by member ID."""
     hosts, listed = outage.hosts, MemberList(0, tuple(outage.newest.members))
     return {
         voter.member.id: facts

@@ -65,12 +65,10 @@ Rule = Callable[[Subject], list[Problem]]
 
 
 def first_objection(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Problem]:
-    """Return the problems of the first rule that finds any. The rules after it are not applied."""
     return next((problems for rule in rules if (problems := rule(subject))), [])
 
 
 def all_objections(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Problem]:
-    """Return the problems of all rules, in their order."""
     return [problem for rule in rules for problem in rule(subject)]
 
 
@@ -78,7 +76,6 @@ def all_objections(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Pro
 
 
 def no_host_reached(hosts: Hosts) -> list[Problem]:
-    """Refuse if there are no facts at all."""
     if hosts.reached:
         return []
     summary = "No host of the inventory could be reached."
@@ -138,7 +135,6 @@ def client_url_shared(hosts: Hosts) -> list[Problem]:
 
 
 def data_not_read(hosts: Hosts) -> list[Problem]:
-    """Refuse if a reached host did not deliver its data."""
     return find_unread_data(hosts.reached)
 
 
@@ -485,7 +481,6 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
 
 
 def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
-    """Return the problem of an alarm that no comparison explains."""
     if not reporting:
         return []
     keep = Decisions(survivor=hosts.inventory.etcd.survivor or reporting[0])

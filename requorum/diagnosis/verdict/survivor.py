@@ -35,11 +35,9 @@ class Candidate:
     node_id: int
     cluster_id: int
     members: tuple[Member, ...]
-    """The member list according to this data."""
     last: tuple[int, int]
     """The term and index of the last WAL entry."""
     commit: int
-    """The commit index in the WAL."""
     consistent_index: int
     """The last index that was applied to the database."""
     revision: int
@@ -50,7 +48,6 @@ class Candidate:
     last_keepable: tuple[int, int]
     """The term and index of the last entry that a forced start can keep. It stops before the member's own removal."""
     keep_tail: bool
-    """The inventory's `keep_tail`."""
     half_forced: bool
     """A forced start began on this data but never elected a leader."""
     has_stale_entries: bool
@@ -105,7 +102,6 @@ class Candidate:
 
     @property
     def description(self) -> str:
-        """The values that decide the rank, for a message."""
         ignored = " (ignoring an interrupted forced start)" if self.half_forced else ""
         return (
             f"{self.name}: last entry {self.last[1]} of term {self.last[0]}{ignored}, commit index {self.commit}, "
@@ -118,7 +114,6 @@ class Choice:
     """The result of choosing a survivor: either `survivor` or `problems` is set."""
 
     evidence: tuple[str, ...]
-    """The candidates and the reasons for the choice."""
     survivor: Candidate | None = None
     loss: Loss = field(default_factory=Loss)
     problems: tuple[Problem, ...] = ()
@@ -243,7 +238,6 @@ def ask_for_salvage(code: str, summary: str, newest: Candidate) -> Problem:
 def _survivor_behind(
     inventory: Inventory, chosen: Candidate, eligible: Sequence[Candidate], ranked: Sequence[Candidate]
 ) -> Problem:
-    """Return the problem that another member has more data than `chosen`, with the operator's options."""
     is_named = inventory.etcd.survivor is not None
     best_eligible, newest = _best(eligible), _best(ranked)
     best_without_tail = _best([replace(c, keep_tail=False) for c in ranked])

@@ -17,11 +17,9 @@ from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
 Survey = Mapping[str, "HostFacts | UnreachableHost"]
-"""What was read from each etcd host of the inventory, by host name."""
 
 
 def reached_hosts(survey: Survey) -> list[HostFacts]:
-    """Return the facts of the hosts that were reached."""
     return [facts for facts in survey.values() if isinstance(facts, HostFacts)]
 
 
@@ -32,7 +30,6 @@ def known_members(reached: Sequence[HostFacts]) -> list[Member | DbMember]:
 
 
 def connection_problems(survey: Survey) -> list[Problem]:
-    """Return why the connection to each unreachable host failed."""
     return [
         Problem("host-unreachable", facts.name, _describe_failure(facts), as_sentence(facts.advice))
         for facts in survey.values()
@@ -72,12 +69,10 @@ def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
 
 
 def is_listening(addresses: Collection[str], survey: Survey) -> bool:
-    """Return whether a reached host could connect to an etcd URL at one of these addresses."""
     return bool(describe_listeners(addresses, survey))
 
 
 def addresses_of_member(member: Member | DbMember) -> set[str]:
-    """Return the host names and addresses in a member's peer and client URLs."""
     return {urlsplit(url).hostname or "" for url in (*member.peer_urls, *member.client_urls)}
 
 
@@ -173,7 +168,6 @@ def login_advice(facts: UnreachableHost) -> str:
 
 
 def unreachable_member_problem(member: Member | DbMember, name: str, survey: Survey) -> Problem:
-    """Return the problem of a member whose host `name` is unreachable, or is not in the inventory."""
     facts = survey.get(name)
     if isinstance(facts, UnreachableHost):
         return unreachable_host_problem(facts, addresses_of_member(member), survey)

@@ -17,18 +17,15 @@ from requorum.facts.state.api import Member
 
 
 def is_unannounced(member: Member | DbMember) -> bool:
-    """Return whether an entry of a member list has neither a name nor client URLs."""
     return not member.name and not member.client_urls
 
 
 def has_unplaced_member(reached: Sequence[HostFacts]) -> bool:
-    """Return whether a member has a peer URL that belongs to none of these hosts."""
     own = {url for facts in reached for url in (*facts.conf.peer_urls, *(facts.move.listed if facts.move else ()))}
     return any(not own.issuperset(member.peer_urls) for member in known_members(reached))
 
 
 def accepts_connections(member: Member | DbMember, survey: Survey) -> bool:
-    """Return whether a reached host could connect to one of a member's peer URLs."""
     return any(set(member.peer_urls) & set(facts.listening_peer_urls) for facts in reached_hosts(survey))
 
 
@@ -74,6 +71,5 @@ def is_in_every_quorum(inspected: Collection[int], newest: DataDir) -> bool:
 
 
 def describe_unstarted(member: Member) -> str:
-    """Return a sentence that identifies such a member."""
     kind = "Learner" if member.is_learner else "Member"
     return f"{kind} {member.hex_id} was added at {', '.join(member.peer_urls)} and has never started."

@@ -106,14 +106,11 @@ def _output(result: Result) -> str:
 
 @dataclass(frozen=True)
 class DatabaseFile:
-    """A database on a host, which etcd is not writing to."""
-
     remote: Remote
     facts: HostFacts
     path: str
     db: Db
     scratch: str
-    """The sandbox directory."""
 
     def saved_hash(self) -> Hash | None:
         """Return the hash that etcd reported while this file was copied from under it, if any. Raises RemoteError."""

@@ -39,7 +39,6 @@ class HistoryComparison:
         self._read: dict[tuple[str, int], KeyDigests | None] = {}
 
     def close(self) -> None:
-        """Forget what was read."""
         self._facts.clear()
         self._found.clear()
         self._read.clear()

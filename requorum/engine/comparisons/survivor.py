@@ -141,7 +141,6 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) 
 
 
 def _compare(cluster: Cluster, database: str, at: int, copy: ForcedCopy | None) -> tuple[list[str], str]:
-    """Return the keys that differ from a copied database, and what could not be compared."""
     survivor = cluster.survivor
     remote, facts = cluster.run.remotes[survivor.name], survivor.surveyed
     try:

@@ -62,8 +62,6 @@ def stop_manually_advice() -> str:
 
 @dataclass(frozen=True)
 class _OpenPort:
-    """An etcd URL that accepted a connection."""
-
     url: str
     seen_from: str
 

@@ -16,7 +16,6 @@ from requorum.procedures.abort.rules import member_lines
 
 
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:
-    """Return a host's facts as pairs of label and text."""
     if isinstance(facts, UnreachableHost):
         return (("unreachable", facts.reason), ("next", facts.advice))
     shared = [*(client.summary for client in facts.clients.values()), *_describe_lock(facts)]
@@ -78,7 +77,6 @@ def _describe_v2(facts: HostFacts) -> str:
 
 
 def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
-    """Return the state of a host's member."""
     if isinstance(facts, UnreachableHost):
         return "unreachable"
     if not isinstance(facts, HostFacts):

@@ -26,13 +26,7 @@ from requorum.remote import Remote, RemoteError, harmless
 def read_histories(
     remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
 ) -> dict[str, HostFacts]:
-    """Return the facts with `live_data` and `unrelated_to` filled in where they are needed.
-
-    Args:
-        remotes: The connections, by host.
-        reached: The surveyed hosts.
-        read: Reads a host's data directory.
-    """
+    """Return the facts with `live_data` and `unrelated_to` filled in where needed. `read` reads a data directory."""
     found = {name: replace(facts, live_data=None) for name, facts in reached.items()}
     healthy = [facts for facts in found.values() if facts.api.is_healthy]
     if healthy and _is_in_doubt(list(found.values())):

@@ -93,8 +93,6 @@ class ReprovisionedError(UndiscoveredError):
 
 @dataclass(frozen=True, slots=True)
 class PendingRead:
-    """A read that the survey is waiting for."""
-
     what: str
     """`facts`, `data` or `ports`."""
     since: float
@@ -132,11 +130,8 @@ class _Readers:
 
 @dataclass(frozen=True)
 class Surveyor:
-    """Reads the facts of the etcd hosts."""
-
     remotes: Mapping[str, Remote]
     backup_directory: str
-    """The directory whose free space is measured for backups."""
     platforms: Sequence[Platform[Any]] = ()
     lost: frozenset[str] = frozenset()
     """The hosts that are declared lost. If one was reprovisioned, it counts as unreachable."""
@@ -446,8 +441,6 @@ class Surveyor:
 
 @dataclass(frozen=True)
 class ClientHostSurveyor:
-    """Reads the facts of the client-only hosts."""
-
     remotes: Mapping[str, Remote]
     platforms: Sequence[Platform[Any]] = ()
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
@@ -457,7 +450,6 @@ class ClientHostSurveyor:
         return self._readers.pending()
 
     def all(self) -> dict[str, ClientHostFacts | UnreachableHost]:
-        """Survey every client-only host."""
         return self._readers.each(self.remotes, "facts", lambda name: _or_unreachable(name, lambda: self.one(name)))
 
     def one(self, name: str) -> ClientHostFacts:
@@ -500,7 +492,6 @@ def _is_unhealthy_member(facts: HostFacts) -> bool:
 
 
 def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:
-    """Return the fact names with `clients` replaced by the names of the host's clients."""
     return [one for name in names for one in (clients if name == "clients" else [name])]
 
 
@@ -532,7 +523,6 @@ def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | Unreachable
 
 
 def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) -> UnreachableHost:
-    """Return the facts of a host whose survey failed with this error."""
     if alive is None:
         alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
     return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump)

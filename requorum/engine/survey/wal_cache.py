@@ -31,14 +31,11 @@ STALL_SECONDS = 300
 """How long a transfer may make no progress."""
 SEGMENT_BYTES = 64_000_000
 DIRECTORIES = 8
-"""The number of WAL directories whose copies are kept."""
 
 _BLOCK = 1 << 20
 
 
 class Segment:
-    """The local copy of one segment."""
-
     def __init__(self, name: str) -> None:
         self.file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115  # closed with this object
         weakref.finalize(self, self.file.close)
@@ -79,8 +76,6 @@ class Segment:
 
 @dataclass
 class WalCopy:
-    """The local copy of one WAL directory."""
-
     files: dict[str, Segment] = field(default_factory=dict)
     scans: dict[tuple[str, ...], WalScan] = field(default_factory=dict)
     """What has been parsed, by the names of the segments that were read together."""
@@ -206,7 +201,6 @@ def _mapped(file: IO[bytes], zeros_from: int) -> Iterator[Content]:
 
 
 def sha256_of(content: Content, end: int) -> str:
-    """Return the SHA-256 of the bytes before an offset."""
     digest = hashlib.sha256()
     for at in range(0, end, _BLOCK):
         digest.update(content[at : min(end, at + _BLOCK)])
