@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker, is_learner
-from requorum.procedures.restore.versions import restore_tool_version
 
 
 def can_bump_in_database(facts: HostFacts) -> bool:

@@ -27,10 +27,9 @@ from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
 from requorum.problems import Problem
-from requorum.procedures.restore.salvage.scripts import FLAGS
 from requorum.remote import temp_directory
 from requorum.salvage.advice import Advice
-from requorum.salvage.sandbox import OF_ONE_BASE, Sandbox
+from requorum.salvage.sandbox import FLAGS, OF_ONE_BASE, Sandbox
 
 _PEERS = {name: f"unix://{name}:0" for name in PEERS}
 """etcd takes `HOST:PORT` as the name of a socket in its working directory."""

@@ -22,10 +22,12 @@ from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import SandboxLog
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
-from requorum.procedures.restore.salvage.scripts import RESULT
 from requorum.remote.recording import recorded_errors
 from requorum.salvage.advice import Advice
 
+RESULT = "replayed.db"
+FLAGS = "--quota-backend-bytes=-1 --heartbeat-interval 100 --election-timeout 600"
+"""etcd raises a lease's TTL to 1.5 election timeouts. That is less than a second here, so no TTL changes."""
 OF_ONE_BASE = ("replay-failed", "replay-differs", "snapshot-damaged")
 """The problems after which another base is tried."""
 _ENTRIES_PER_SECOND = 200

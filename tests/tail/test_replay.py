@@ -27,9 +27,10 @@ from requorum.etcd.storage.wal import sandbox_log
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import capabilities
-from requorum.procedures.restore.salvage.sandbox import replay
-from requorum.procedures.restore.salvage.scripts import DIRECTORY, RESULT
+from requorum.procedures.restore.salvage.sandbox import DIRECTORY, HostSandbox
 from requorum.remote import Remote
+from requorum.salvage.advice import RECOVERY
+from requorum.salvage.sandbox import RESULT
 from tests.tail.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
 from tests.tail.tail_host import LocalHost, facts_of
 from tests.tail.tail_load import Writer
@@ -124,7 +125,8 @@ def replayed(
     existed = backups.exists()
     try:
         keys = timeline.keys_at(revision) + error
-        return replay(host, facts, PurePosixPath(backups), base, wanted, revision, folder, key_count=keys, wrote=wrote)
+        sandbox = HostSandbox(host, facts, PurePosixPath(backups), RECOVERY, wrote)
+        return sandbox.replay(base, wanted, revision, folder, keys)
     finally:
         assert not any(backups.iterdir()) if existed else not backups.parent.exists()
 

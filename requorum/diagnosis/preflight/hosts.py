@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
-from requorum.diagnosis.preflight.requirements import check_programs, check_sandbox, check_user_access
+from requorum.diagnosis.preflight.requirements import check_etcdutl, check_programs, check_sandbox, check_user_access
 from requorum.diagnosis.preflight.runtime import runtime_obstacles
 from requorum.diagnosis.preflight.start_failures import (
     check_not_masked,
@@ -30,7 +30,6 @@ from requorum.facts.machine.system import BACKUP_STEM
 from requorum.facts.pki.certificates import trust_mismatch
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
-from requorum.procedures.restore.versions import check_etcdutl
 
 MAX_CLOCK_SKEW_SECONDS = 5.0
 """The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""

@@ -10,6 +10,7 @@ import stat
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.etcd.versions import capabilities, release_of
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.requirements import PACKAGE_OF, Denied
 from requorum.problems import Problem
@@ -134,3 +135,30 @@ def check_space(facts: HostFacts, uses: Iterable[Use]) -> list[Problem]:
             continue
         problems.append(Problem("data-no-space", facts.name, summary, "Free space on that file system, or enlarge it."))
     return problems
+
+
+def restore_tool_version(facts: HostFacts) -> str:
+    """Return the version of the program that runs `snapshot restore` on a host; empty if there is none.
+
+    The survey has run that program, unless `Machine.tools_assumed` is set. The image is then taken to be complete, and
+    this is checked once its programs are extracted, before anything is stopped.
+    """
+    machine = facts.machine
+    can = capabilities(machine.etcd_version)
+    utility = machine.etcdutl_version or (machine.etcd_version if machine.tools_assumed else "")
+    if can.needs_etcdutl:  # that of an older release does not know the storage format
+        return utility if release_of(utility) >= release_of(machine.etcd_version) else ""
+    return (utility if can.has_etcdutl else "") or machine.etcdctl_version
+
+
+def check_etcdutl(facts: HostFacts) -> list[Problem]:
+    """Return a problem if this etcd version reads snapshots only with etcdutl, and the host has no suitable one."""
+    machine = facts.machine
+    if not capabilities(machine.etcd_version).needs_etcdutl or restore_tool_version(facts):
+        return []
+    found = facts.advisor.program_advice(facts).absence
+    if machine.etcdutl_version:
+        found = f"has the older version {machine.etcdutl_version}"
+    summary = f"etcdutl {found}. etcd {machine.etcd_version} needs its etcdutl to verify or restore a snapshot."
+    remedy = f"Install the etcdutl of etcd {machine.etcd_version} on the host, for example as /usr/local/bin/etcdutl."
+    return [Problem("etcdutl-missing", facts.name, summary, remedy)]

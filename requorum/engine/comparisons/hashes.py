@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from requorum import progress
 from requorum.backups.key_store import with_bump_record
 from requorum.changes.backup import saved_hash
-from requorum.changes.snapshot_trial import checksum_query, hash_script, hashkv_query
+from requorum.changes.sandbox_restore import checksum_query, hash_script, hashkv_query
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.backend import Db

@@ -22,8 +22,8 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.procedures.backup.hosts import open_remotes, survey_hosts, workspace
 from requorum.procedures.backup.rules import healthy_voters
+from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
 from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs, start_in_sandbox
-from requorum.procedures.restore.versions import check_not_newer, check_restore_tool
 from requorum.remote import Remote, RemoteError, harmless
 
 RESERVE = 512 << 20

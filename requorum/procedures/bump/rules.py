@@ -9,6 +9,7 @@ from functools import partial
 from requorum.diagnosis.bump import can_bump_in_database, find_absent_quorum
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.preflight.capacity import check_room_for_bump
+from requorum.diagnosis.preflight.requirements import restore_tool_version
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.diagnosis.verdict.members import classify, classify_outage
@@ -26,7 +27,6 @@ from requorum.facts.bump import (
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
 from requorum.inventory import Inventory
-from requorum.procedures.restore.versions import restore_tool_version
 
 
 def add_forced_bump(run: Run) -> Diagnosis:

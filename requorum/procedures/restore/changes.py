@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import LABELLED, Change, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
+from requorum.changes.sandbox_restore import define_restore
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
@@ -30,21 +31,6 @@ owner_for() {  # prints UID:GID for etcd's files in directory $1: those of user 
 """
 
 _DATABASE_STATE = """database_state() { stat -c '%s %y' "$1/member/snap/db"; }  # every start of etcd changes it"""
-
-
-def define_restore(etcd_version: str) -> str:
-    """Return the shell function `restore ARGUMENTS...`, which runs `snapshot restore`. It needs the function `tool`.
-
-    etcdutl is used only for a version that comes with it: a newer one on the host may write what this etcd cannot read.
-    """
-    can = capabilities(etcd_version)
-    programs = ["etcdutl"] * can.has_etcdutl + ["etcdctl"] * (not can.needs_etcdutl)
-    return f"""restore() {{
-  local program
-  program=$({" || ".join(f"tool {name}" for name in programs)}) || {{
-    echo "expected {" or ".join(programs)} on this host; found none" >&2; return 127; }}
-  ETCDCTL_API=3 "$program" snapshot restore "$@"
-}}"""
 
 
 def _path(staging: str, stage: Stage) -> str:

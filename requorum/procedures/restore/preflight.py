@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from requorum.diagnosis.preflight.capacity import check_room_for_snapshot
 from requorum.diagnosis.preflight.hosts import check_joinable
-from requorum.diagnosis.preflight.requirements import check_user_access
+from requorum.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
 from requorum.etcd.bump import Bump, Reason, decide_bump
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.versions import capabilities, release_of
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.facts.restore import Stage, stage_of
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.procedures.restore.rules import describe_losses
-from requorum.procedures.restore.versions import restore_tool_version
 
 
 def check_restorable(
@@ -118,3 +118,41 @@ def _highest_revision(facts: HostFacts) -> int:
         facts.db_only_revision,
         *(one.revision + one.bump for one in earlier if one),
     )
+
+
+def check_versions(snapshot: Snapshot, hosts: Sequence[HostFacts]) -> list[Problem]:
+    """Return why these hosts cannot restore the snapshot."""
+    return [*check_not_newer(snapshot, hosts), *(problem for facts in hosts for problem in check_etcdutl(facts))]
+
+
+def check_not_newer(snapshot: Snapshot, hosts: Iterable[HostFacts]) -> list[Problem]:
+    """Return a problem for each host whose etcd is an older release than the one that wrote the snapshot.
+
+    Such an etcd may start, and silently ignore or misread what it does not know.
+    """
+    wrote = snapshot.etcd_version
+    return [
+        Problem(
+            "snapshot-too-new",
+            facts.name,
+            f"The snapshot {snapshot.label} was written by etcd {wrote}, but this host has etcd {own}.",
+            f"Install etcd {wrote} on every host, or restore a snapshot that this version wrote.",
+        )
+        for facts in hosts
+        if not facts.version_unconfirmed
+        and (own := facts.machine.etcd_version)
+        and () < release_of(own) < release_of(wrote)
+    ]
+
+
+def check_restore_tool(facts: HostFacts, *, bumps: bool) -> list[Problem]:
+    """Return why the programs that were extracted from an image cannot make the restore that was planned."""
+    version = restore_tool_version(facts)
+    if (problems := check_etcdutl(facts)) or not bumps or capabilities(version).bumps_revision:
+        return problems
+    summary = f"The restore was planned with a revision bump, which this host's restore tool ({version}) cannot make."
+    remedy = (
+        f"Install the etcdctl or etcdutl of etcd {facts.machine.etcd_version} on the host, "
+        "or set `etcd.bump_revision: false` in the inventory."
+    )
+    return [Problem("version-found-late", facts.name, summary, remedy)]

@@ -27,12 +27,11 @@ from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
 from requorum.procedures.restore.configuration import advise_unpacking
 from requorum.procedures.restore.facts import compare_hosts
-from requorum.procedures.restore.preflight import bump_for_restore
+from requorum.procedures.restore.preflight import bump_for_restore, check_versions
 from requorum.procedures.restore.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 from requorum.procedures.restore.snapshots.found import describe_found, with_advice, without_call_for_snapshot
 from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, suggest_snapshots
 from requorum.procedures.restore.snapshots.source import SnapshotSource
-from requorum.procedures.restore.versions import check_versions
 from requorum.rescued import UNCERTAIN_KEYS
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.procedures.bump.rules import uses_kubernetes
 from requorum.procedures.restore.salvage.hosts import HostProvider
-from requorum.procedures.restore.salvage.sandbox import replay
+from requorum.procedures.restore.salvage.sandbox import HostSandbox
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL
@@ -194,10 +194,7 @@ class Replayer:
         snapshot = replace(
             base or Snapshot("", 0, "", 0, 0),
             label=" + ".join(filter(None, (replayed.base, replayed.wal))),
-            notes=(
-                *chosen.notes,
-                *(losses if is_summed_up else ()),
-            ),
+            notes=(*chosen.notes, *(losses if is_summed_up else ())),
             is_kubernetes=bool(base and base.is_kubernetes)
             or uses_kubernetes(run.inventory, list(run.reached.values())),
             patroni=_find_patroni(chosen),
@@ -219,23 +216,14 @@ class Replayer:
 
     def _replay(self, chosen: Replay, wrote: str) -> Snapshot:
         """Replay on the first host that has room. The base's own host comes first, because it needs no upload."""
-        run, errors = self._run, []
+        run, directory, errors = self._run, self._run.inventory.backup.directory, []
         first = (chosen.base and chosen.base.origin_host) or chosen.host
         with ExitStack() as on_error:  # the temporary directory explains an OSError as a full disk
             into = on_error.enter_context(temp_directory())
             for name in sorted(run.current_diagnosis.members, key=lambda name: name != first):
-                host = run.remotes[name], run.reached[name], run.inventory.backup.directory
                 try:
-                    result = replay(
-                        *host,
-                        chosen.base,
-                        chosen.entries,
-                        chosen.revision,
-                        into,
-                        key_count=chosen.key_count,
-                        advice=self._advice,
-                        wrote=wrote,
-                    )
+                    sandbox = HostSandbox(run.remotes[name], run.reached[name], directory, self._advice, wrote)
+                    result = sandbox.replay(chosen.base, chosen.entries, chosen.revision, into, chosen.key_count)
                 except SnapshotError as error:
                     if error.problem.code not in _OF_ONE_HOST:
                         raise

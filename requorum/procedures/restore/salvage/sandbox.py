@@ -5,7 +5,7 @@ The member's files are not touched, and the copies are removed from the host whe
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 from shlex import quote
@@ -13,55 +13,33 @@ from typing import BinaryIO
 
 from requorum import progress
 from requorum.audit.text import size
-from requorum.changes import sandbox
+from requorum.changes import sandbox, sandbox_restore
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry
-from requorum.etcd.storage.wal.sandbox_log import SandboxLog, write_sandbox_log
+from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
-from requorum.procedures.restore.salvage.scripts import (
-    DIRECTORY,
-    RESULT,
-    capacity_script,
-    cleanup_script,
-    replay_script,
-)
+from requorum.procedures.restore.preflight import check_versions
 from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs
-from requorum.procedures.restore.versions import check_versions
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless
-from requorum.remote.watch import STALL_SECONDS, watch_read
-from requorum.salvage.advice import RECOVERY, Advice
-from requorum.salvage.sandbox import Sandbox, require
+from requorum.remote.watch import STALL_SECONDS, WATCH, watch_read
+from requorum.salvage.advice import Advice
+from requorum.salvage.sandbox import FLAGS, RESULT, Sandbox, require
 
 _IDLE_MEMORY = 100_000_000
+DIRECTORY = "etcd-scratch-replay"
+"""The working directory in the backup directory. It has one name, so that a later run removes a killed run's."""
 
 
-def replay(
-    remote: Remote,
-    facts: HostFacts,
-    backup_directory: PurePosixPath,
-    base: Snapshot | None,
-    entries: Iterable[Entry],
-    revision: int,
-    into: Path,
-    *,
-    key_count: int | None = None,
-    advice: Advice = RECOVERY,
-    wrote: str = "",
-) -> Snapshot:
-    """Run `Sandbox.replay` on a host, which keeps the copies in `backup_directory`.
+class HostSandbox(Sandbox):
+    """A sandbox on a host, which keeps its copies in the directory `parent`. Raises SnapshotError if it cannot run there.
 
     `wrote` is the release that wrote the entries. An older etcd is refused.
     """
-    require(check_sandbox(facts, "replays the WAL"))
-    return _HostSandbox(remote, facts, backup_directory, advice, wrote).replay(base, entries, revision, into, key_count)
 
-
-class _HostSandbox(Sandbox):
-    def __init__(
-        self, remote: Remote, facts: HostFacts, parent: PurePosixPath, advice: Advice, wrote: str = ""
-    ) -> None:
+    def __init__(self, remote: Remote, facts: HostFacts, parent: PurePosixPath, advice: Advice, wrote: str) -> None:
+        require(check_sandbox(facts, "replays the WAL"))
         super().__init__(facts.name, facts.machine.etcd_version, advice)
         self._remote, self._facts, self._parent, self._wrote = remote, facts, parent, wrote
 
@@ -137,3 +115,73 @@ def _fetch(remote: Remote, source: PurePosixPath, length: int, to: Path) -> None
     sha256 = remote.fetch(script, to, seconds=STALL_SECONDS, size=length)
     with to.open("ab") as file:
         file.write(bytes.fromhex(sha256))
+
+
+def cleanup_script(work: PurePosixPath, parents: Sequence[PurePosixPath] = ()) -> str:
+    """Return the script that stops the sandbox, and removes the working directory and those `parents` that are empty."""
+    empty = "".join(f"\nrmdir {quote(str(one))} 2>/dev/null || :" for one in parents)
+    return f"""#: remove the sandbox of a replay
+{sandbox.STOP}
+scratch=$(readlink -m {quote(str(work))})/sandbox
+clean && rm -rf --one-file-system -- {quote(str(work))} || exit 1{empty}"""
+
+
+def capacity_script(work: PurePosixPath) -> str:
+    """Return the script that removes what a killed replay has left, and prints three numbers.
+
+    They are the number of missing parent directories, and the free disk space and memory in KiB. Unknown memory is -1.
+    """
+    return f"""#: measure the free space and memory for a replay
+{cleanup_script(work)}
+set -o pipefail
+directory={quote(str(work.parent))} missing=0
+while [ ! -d "$directory" ]; do directory=$(dirname "$directory") missing=$((missing + 1)); done
+disk=$(df -Pk "$directory" | awk 'NR == 2 {{print $(NF - 2)}}') || exit 1
+memory=$(awk '$1 == "MemAvailable:" {{print $2}}' /proc/meminfo)
+echo $missing "$disk" "${{memory:--1}}\""""
+
+
+def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, log: SandboxLog, seconds: int) -> str:
+    """Return the script that replays the WAL on its standard input, and leaves the database as RESULT in `work`.
+
+    It consumes the copy of the base in `work`. etcd gets `seconds` more than a sandbox usually does. If memory runs out,
+    the kernel kills the sandbox before the host's member.
+
+    Only the database shows whether the replay is complete, because newer versions exit with an error even then.
+    """
+    version = facts.machine.etcd_version
+    return f"""#: replay the WAL in a sandbox
+{WATCH}
+{sandbox_restore.define_functions(version)}
+work=$(readlink -m {quote(str(work))}) owner={quote(facts.conf.data_dir)}/.
+[ -d "$owner" ] || owner=/
+run_etcd() {{
+{sandbox.run_to_end(FLAGS)}
+}}
+replay() {{
+{sandbox.prepare('"$work/sandbox"', '"$owner"', version, seconds)}
+echo 1000 > /proc/self/oom_score_adj
+rq_watch_size "Upload the WAL" {log.size} "$scratch/wal" cat > "$scratch/wal" || return 1
+[ "$(stat -c %s "$scratch/wal")" = {log.size} ] || {{ echo "only a part of the WAL arrived" >&2; return 1; }}
+{_restore(base, work, log.token) if base else ""}
+mv -f "$scratch/wal" "$scratch/data/member/wal/{SEGMENT}" || return 1
+rq_watch_size "Write the replayed database" 0 "$scratch/data/member/snap/db" run_etcd || {{
+  case $? in
+    124) echo "the sandbox etcd did not finish within $limit s"; return 1;;
+    137) echo "the sandbox etcd was killed, for lack of memory or after $limit s"; return 1;;
+  esac >&2
+  [ -f "$scratch/log" ] || return 1
+  grep -E -m 5 'panic|fatal|C \\|' "$scratch/log" >&2 || tail -n 3 "$scratch/log" >&2
+}}
+mv "$scratch/data/member/snap/db" "$work/{RESULT}" && stat -c %s "$work/{RESULT}"
+}}
+replay"""
+
+
+def _restore(base: Snapshot, work: PurePosixPath, token: str) -> str:
+    """Return shell code that restores the base in the sandbox. The upload has already verified its checksum."""
+    path, cluster = str(base.path_in(work)), ",".join(f"{name}={url}" for name, url in PEERS.items())
+    identity = f"--name {NAME} --initial-cluster {cluster} --initial-cluster-token {token}"
+    identity += f" --initial-advertise-peer-urls {PEERS[NAME]}"
+    restore = sandbox_restore.restore(path, identity=identity, title="Restore the base in a sandbox", size=base.size)
+    return f'{restore}\nrm "$scratch/log" {quote(path)} || return 1'

@@ -10,16 +10,14 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
-from functools import partial
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from shlex import quote
 
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError, unreadable
-from requorum.changes import sandbox
+from requorum.changes import sandbox, sandbox_restore
 from requorum.changes.backup import DIGEST
-from requorum.changes.snapshot_trial import trial_script
 from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.engine.roles import Role
@@ -30,10 +28,10 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine import system as machine
 from requorum.facts.restore import has_restored_data
 from requorum.problems import Problem
-from requorum.procedures.restore.versions import check_not_newer, check_restore_tool
+from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.recording import recorded_errors
-from requorum.remote.watch import STALL_SECONDS
+from requorum.remote.watch import STALL_SECONDS, WATCH
 from requorum.runtimes.image_tools import RemoveTools
 from requorum.runtimes.registry import runtime_of
 
@@ -65,7 +63,6 @@ class Upload:
 
     @property
     def path(self) -> PurePosixPath:
-        """Where the host has the file."""
         return self.snapshot.path_in(self.directory)
 
     @property
@@ -125,13 +122,9 @@ mv -fT "$file.part" "$file"{sync}""")
         """Remove the copy and the directories that were made for it. Return whether that succeeded."""
         made = [self.directory, *self.directory.parents][: before.missing_directories]
         files = [f"{self.path}.part"] + [str(self.path)] * (not before.has_file)
-        lines = [
-            f"rm -f {' '.join(map(quote, files))} || exit 1",
-            *(f"rmdir {quote(str(one))}" for one in made),
-            "exit 0",
-        ]
+        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(f"rmdir {quote(str(one))}" for one in made)]
         with suppress(RemoteError):
-            return self.remote.run(harmless("\n".join(lines)), seconds=120).exit == 0
+            return self.remote.run(harmless("\n".join([*lines, "exit 0"])), seconds=120).exit == 0
         return False
 
     def _failure(self, error: str) -> SnapshotError:
@@ -165,20 +158,13 @@ def _trial_hosts(hosts: Iterable[HostFacts], origin: str) -> set[str]:
     return set(chosen.values())
 
 
-@dataclass
 class _Distribution:
-    run: Run
-    snapshot: Snapshot
-    hosts: Sequence[HostFacts]
-    notes: list[str] = field(default_factory=list)
-    before: dict[str, Destination] = field(default_factory=dict)
-
-    def __post_init__(self) -> None:
-        self.tried = _trial_hosts(self.hosts, self.snapshot.origin_host)
-
-    @property
-    def directory(self) -> PurePosixPath:
-        return self.run.inventory.backup.directory
+    def __init__(self, run: Run, snapshot: Snapshot, hosts: Sequence[HostFacts]) -> None:
+        self.run, self.snapshot, self.hosts, self.directory = run, snapshot, hosts, run.inventory.backup.directory
+        self.uploads = {facts.name: Upload(run.remotes[facts.name], snapshot, self.directory) for facts in hosts}
+        self.tried = _trial_hosts(hosts, snapshot.origin_host)
+        self.notes: list[str] = []
+        self.before: dict[str, Destination] = {}
 
     def carry_out(self) -> tuple[list[Problem], list[str]]:
         tried = (facts for facts in self.hosts if facts.name in self.tried)
@@ -207,11 +193,8 @@ class _Distribution:
         finally:
             pool.shutdown(wait=False)  # Ctrl-C must not wait for the uploads
 
-    def _upload(self, facts: HostFacts) -> Upload:
-        return Upload(self.run.remotes[facts.name], self.snapshot, self.directory)
-
     def _check_space(self, facts: HostFacts) -> list[Problem]:
-        found = self.before[facts.name] = self._upload(facts).inspect()
+        found = self.before[facts.name] = self.uploads[facts.name].inspect()
         needed = 0 if found.has_file else self.snapshot.size
         needed += self.snapshot.size + SANDBOX_EXTRA if facts.name in self.tried else 0
         if found.free >= needed:
@@ -222,33 +205,31 @@ class _Distribution:
         return [Problem("snapshot-no-space", facts.name, summary, remedy)]
 
     def _put_and_try(self, facts: HostFacts) -> list[Problem]:
+        snapshot, upload = self.snapshot, self.uploads[facts.name]
         if not self.before[facts.name].has_file:
-            self._upload(facts).send()
+            upload.send()
         if facts.name not in self.tried:
             return []
-        with sandbox_programs(self.run.remotes[facts.name], facts) as (current, adapt):
+        with sandbox_programs(upload.remote, facts) as (current, adapt):
             bump = self.run.bump
-            problems = check_restore_tool(current, bumps=bool(bump and bump.amount))
-            return check_not_newer(self.snapshot, [current]) or problems or self._try(current, adapt)
-
-    def _try(self, facts: HostFacts, adapt: Callable[[str], str]) -> list[Problem]:
-        snapshot, version = self.snapshot, facts.machine.etcd_version
-        if problems := start_in_sandbox(self._upload(facts), facts, adapt):
-            return problems
+            unfit = check_not_newer(snapshot, [current]) or check_restore_tool(
+                current, bumps=bool(bump and bump.amount)
+            )
+            if problems := unfit or start_in_sandbox(upload, current, adapt):
+                return problems
         self.notes.append(
-            f"etcd {version} on {facts.name} started on the snapshot in a sandbox, "
+            f"etcd {current.machine.etcd_version} on {facts.name} started on the snapshot in a sandbox, "
             f"and served {snapshot.key_count} keys at revision {snapshot.revision}."
         )
         return []
 
     def _remove(self, facts: HostFacts) -> list[Problem]:
-        upload = self._upload(facts)
+        upload = self.uploads[facts.name]
         if upload.remove(self.before[facts.name]):
             return []
         summary = f"The copy of the snapshot could not be removed: {upload.path}"
-        return [
-            Problem("snapshot-upload-failed", facts.name, summary, "Remove it, unless you will rerun this restore.")
-        ]
+        remedy = "Remove it, unless you will rerun this restore."
+        return [Problem("snapshot-upload-failed", facts.name, summary, remedy)]
 
 
 def start_in_sandbox(
@@ -271,25 +252,40 @@ def start_in_sandbox(
     return []
 
 
+def trial_script(snapshot: Snapshot, path: str, scratch: str, data_dir: str, version: str, loading: int) -> str:
+    """Return the script that prints, in JSON, the first key and the number of all keys of the snapshot at `path`.
+
+    That file is only read. etcd runs in `scratch` as the owner of `data_dir`, or as root if that does not exist. It gets
+    `loading` extra seconds to load the database.
+    """
+    query = f"""for try in 1 2 3; do  # at the snapshot's revision, because leases may already be expiring
+  ctl get '' --from-key --keys-only --limit=1 --rev={snapshot.revision} -w json && return
+  ctl alarm disarm > /dev/null  # a stored CORRUPT alarm blocks reads; a restore disarms it too
+done
+return 1"""
+    title = "Restore the snapshot in a sandbox"
+    return f"""#: restore the snapshot in a sandbox, start etcd on it, and remove it
+{WATCH}
+{sandbox_restore.define_functions(version)}
+owner={quote(data_dir)}/.
+[ -d "$owner" ] || owner=/
+trial() {{
+{sandbox.prepare(quote(scratch), '"$owner"', version, loading)}
+{sandbox_restore.restore(path, checks_hash=snapshot.has_checksum, title=title, size=snapshot.size)}
+{sandbox_restore.answer(query, auth_enabled=snapshot.auth_enabled)}
+}}
+trial"""
+
+
 def _describe_difference(answer: str, snapshot: Snapshot) -> str:
     """Return how the sandbox's response differs from the snapshot; empty if it does not."""
     try:
         count = int(json.loads(answer).get("count", 0))
     except (ValueError, AttributeError, TypeError):
         return "The sandbox's response is not a list of keys."
-    return (
-        ""
-        if count == snapshot.key_count
-        else f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
-    )
-
-
-SANDBOX_TOOLS = f"{TOOLS}-sandbox"
-
-
-def _relocate(script: str, tools: str = SANDBOX_TOOLS) -> str:
-    """Return a script that finds in `tools` what it would otherwise find in TOOLS."""
-    return script.replace(TOOLS, tools)
+    if count != snapshot.key_count:
+        return f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
+    return ""
 
 
 @contextmanager
@@ -304,9 +300,10 @@ def sandbox_programs(
     if extract is None or remote.run(harmless(extract.test())).exit == 0:
         yield facts, str
         return
-    relocate = (
-        _relocate if is_locked else partial(_relocate, tools=f"{TOOLS}-verify")
-    )  # A recovery may begin meanwhile.
+
+    def relocate(script: str) -> str:  # Without the lock, a recovery may begin meanwhile.
+        return script.replace(TOOLS, f"{TOOLS}-sandbox" if is_locked else f"{TOOLS}-verify")
+
     try:
         result = remote.run(relocate(extract.script()), seconds=extract.seconds + 30, change=is_locked)
         if result.exit == 0:

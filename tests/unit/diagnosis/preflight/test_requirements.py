@@ -15,7 +15,7 @@ from requorum import operations
 from requorum.changes.data_dir import GiveDirectory
 from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, database_bytes
 from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
-from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.facts import shell
 from requorum.facts.containers import manifest
 from requorum.facts.containers.pod import Pod
@@ -24,7 +24,7 @@ from requorum.facts.machine import requirements
 from requorum.facts.machine.requirements import Denied, Disk, Provisions
 from requorum.facts.pki.certificates import CertificateFile, Certificates
 from requorum.problems import Problem
-from requorum.procedures.restore.versions import check_restore_tool, restore_tool_version
+from requorum.procedures.restore.preflight import check_restore_tool
 from tests.unit.builders import emptied, healthy, leaderless, machine, stopped
 from tests.unit.made_certificates import certificate
 from tests.unit.pods import POD, container_unit, pod_unit

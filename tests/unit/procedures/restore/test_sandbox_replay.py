@@ -12,9 +12,9 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT, write_sandbox_log
-from requorum.procedures.restore.salvage.sandbox import _HostSandbox, check_capacity, replay
+from requorum.procedures.restore.salvage.sandbox import HostSandbox, check_capacity
 from requorum.remote import Remote
-from requorum.salvage.advice import Advice
+from requorum.salvage.advice import RECOVERY, Advice
 from tests.unit.builders import facts
 
 PUT, V2_PUT, ADD_MEMBER_9 = b"\x22\x03\x0a\x01k", b"\x12\x03PUT\x1a\x02/k", b"\x10\x00\x18\x09"
@@ -34,7 +34,9 @@ def test_only_v3_requests_reach_the_sandbox_and_all_are_committed() -> None:
 
 def test_a_gap_is_refused_before_the_host_is_used(tmp_path: Path) -> None:
     with pytest.raises(SnapshotError, match="expected the entry 2 of the WAL, found 3") as raised:
-        replay(cast(Remote, None), facts(0), BACKUP, None, [Entry(1, 1, 0, PUT), Entry(3, 1, 0, PUT)], 3, tmp_path)
+        HostSandbox(cast(Remote, None), facts(0), BACKUP, RECOVERY, "").replay(
+            None, [Entry(1, 1, 0, PUT), Entry(3, 1, 0, PUT)], 3, tmp_path, None
+        )
     assert raised.value.problem.code == "replay-failed"
 
 
@@ -49,5 +51,5 @@ def test_the_host_needs_room_for_the_copies(disk: int, memory: int, codes: list[
 @pytest.mark.parametrize(("revision", "keys", "differs"), [(9, 4, False), (9, None, False), (8, 4, True), (9, 0, True)])
 def test_the_result_must_equal_the_prediction(revision: int, keys: int | None, differs: bool) -> None:
     result = Snapshot("result", size=1, sha256="", revision=9, key_count=4)
-    sandbox = _HostSandbox(cast(Remote, None), facts(0), BACKUP, Advice())
+    sandbox = HostSandbox(cast(Remote, None), facts(0), BACKUP, Advice(), "")
     assert [one.code for one in sandbox.check_result(result, revision, keys)] == ["replay-differs"] * differs

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.diagnosis.preflight.hosts import check_host
 from requorum.etcd.snapshot import Snapshot
-from requorum.procedures.restore.versions import check_versions
+from requorum.procedures.restore.preflight import check_versions
 from tests.unit.builders import facts, machine
 
 
