@@ -7,9 +7,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from requorum.audit.journal.changes import ChangeLog
 from requorum.audit.journal.records import (
-    ChangeEnded,
-    ChangeIntended,
     HostSurveyed,
     Planned,
     PlanRecorded,
@@ -103,18 +102,13 @@ def compare(journal: Iterable[Record]) -> Comparison | None:
 def _attempts(records: Sequence[Record], plan: PlanRecorded) -> list[Row]:
     """Return the changes that the run began. The commands inside a site action are part of that action."""
     attempts: list[Row] = []
-    begun: dict[tuple[str, str, str], int] = {}
     site_actions: set[str] = set()
-    for record in records:
-        if isinstance(record, ChangeIntended) and record.step not in site_actions:
-            if record.shown.startswith(_SITE_ACTION):
-                site_actions.add(record.step)
-            begun[record.step, record.host, record.change] = len(attempts)
-            attempts.append(Row(record.step, record.host, UNKNOWN, done=stable_text(record.shown, plan.placeholders)))
-        elif isinstance(record, ChangeEnded):
-            index = begun.pop((record.step, record.host, record.change), None)
-            if index is not None:
-                attempts[index] = replace(attempts[index], status=_RESULTS.get(record.result, UNKNOWN))
+    for change in ChangeLog(records).changes:
+        if change.step not in site_actions:
+            status, text = _RESULTS.get(change.result, UNKNOWN), stable_text(change.shown, plan.placeholders)
+            attempts.append(Row(change.step, change.host, status, done=text))
+        if change.shown.startswith(_SITE_ACTION):
+            site_actions.add(change.step)
     return attempts
 
 

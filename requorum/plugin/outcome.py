@@ -7,10 +7,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from requorum.audit.journal.changes import ChangeLog, ChangeReport
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import (
-    ChangeEnded,
-    ChangeIntended,
     Ended,
     Noted,
     Planned,
@@ -50,7 +49,7 @@ class Tally:
     """Changes that were applied, or were attempted and failed."""
     unknown: int = 0
     """Changes that were started and have no known result."""
-    simulated: list[ChangeEnded] = field(default_factory=list)
+    simulated: list[ChangeReport] = field(default_factory=list)
     """The changes that `--plan` would apply."""
     writable_at: str = ""
     """When this run made the cluster writable, if it did."""
@@ -59,11 +58,11 @@ class Tally:
 
 def tally(journal: Journal) -> Tally:
     """Count what has happened. Raises JournalError if the journal's hash chain is broken."""
-    total = Tally()
-    pending: set[tuple[str, str]] = set()
+    total, log = Tally(), ChangeLog()
     unfinished: dict[str, PlannedStep] = {}
     for entry in journal.entries():
         record = entry.record
+        log.add(record)
         if isinstance(record, Planned):
             unfinished.update((step.step, step) for step in record.steps)
         elif isinstance(record, StepEnded):
@@ -75,19 +74,13 @@ def tally(journal: Journal) -> Tally:
             total.passed += record.outcome == "passed"
             total.blocked += record.outcome == "blocked"
             total.interrupted += record.outcome == "interrupted"
-        elif isinstance(record, ChangeIntended):
-            pending.add((record.step, record.change))
-        elif isinstance(record, ChangeEnded):
-            total.changed += record.result in ("done", "failed")
-            if record.result == "planned":
-                total.simulated.append(record)
-            if record.result != "unknown":
-                pending.discard((record.step, record.change))
         elif isinstance(record, Noted) and record.topic == "writable":
             total.writable_at = entry.at
         elif isinstance(record, Noted) and record.topic == "manual-task":
             total.manual_tasks.append(record.text)
-    total.left_out, total.unknown = len(unfinished), len(pending)
+    total.changed = sum(change.result in ("done", "failed") for change in log.changes)
+    total.simulated = [change for change in log.changes if change.result == "planned"]
+    total.left_out, total.unknown = len(unfinished), len(log.unresolved)
     return total
 
 
@@ -104,22 +97,15 @@ def has_begun(journal: Journal, step: str) -> bool:
 
 def describe_step_changes(journal: Journal, step: str) -> str:
     """Return what an interrupted step had changed. Raises JournalError."""
-    began, pending, applied = False, dict[tuple[str, str], str](), 0
-    for entry in journal.entries():
-        record = entry.record
-        if not isinstance(record, (StepBegan, ChangeIntended, ChangeEnded)) or record.step != step:
-            continue
-        if isinstance(record, StepBegan):
-            began = True
-        elif isinstance(record, ChangeIntended):
-            pending[record.host, record.change] = title_of(record.shown)
-        elif record.result != "unknown":
-            pending.pop((record.host, record.change), None)
-            applied += record.result != "held"
-    if pending:
-        return "\n  ".join(["It is unknown whether this was applied:", *pending.values()])
-    if applied:
+    records = [entry.record for entry in journal.entries() if getattr(entry.record, "step", None) == step]
+    log = ChangeLog(records)
+    if log.unresolved:
+        return "\n  ".join(
+            ["It is unknown whether this was applied:", *(title_of(one.shown) for one in log.unresolved)]
+        )
+    if applied := sum(change.result not in ("held", "unknown") for change in log.changes):
         return f"This step had applied {plural(applied, 'change')}. None was left half done."
+    began = any(isinstance(record, StepBegan) for record in records)
     return "This step had changed nothing." if began else "This step had not started and changed nothing."
 
 

@@ -26,12 +26,11 @@ from allure_commons.model2 import (
     TestStepResult,
 )
 
+from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.journal.records import ATTACHMENTS, Attached, Run
 from requorum.audit.report.conclusion import Conclusion, conclude, rerun_command
 from requorum.audit.report.model import (
     AttachmentReport,
-    ChangeReport,
-    CommandReport,
     Event,
     NoteReport,
     Outcome,

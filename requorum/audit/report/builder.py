@@ -10,13 +10,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from requorum.audit.journal import records
+from requorum.audit.journal.changes import ChangeLog, CommandReport
 from requorum.audit.journal.file import START, Entry
 from requorum.audit.plan_comparison import compare
 from requorum.audit.report.model import (
     AttachmentReport,
     Chain,
-    ChangeReport,
-    CommandReport,
     Event,
     Gap,
     NoteReport,
@@ -38,7 +37,7 @@ class _Step:
     """The report of a step, and those of its parts whose end has not been read."""
 
     report: StepReport
-    open_changes: list[ChangeReport] = field(default_factory=list)
+    log: ChangeLog = field(default_factory=ChangeLog)
     open_sections: dict[str, tuple[SectionReport, PhaseReport | None]] = field(default_factory=dict)
     """Each with the phase that contains it. The events of a phase inside a section stay with that phase."""
 
@@ -68,10 +67,10 @@ class _Step:
                 self._end_phase(entry, record)
             case records.CommandRan():
                 self._add_command(entry, record)
-            case records.ChangeIntended():
-                self._begin_change(entry, record)
-            case records.ChangeEnded():
-                self._end_change(entry, record)
+            case records.ChangeIntended() | records.ChangeEnded():
+                known = len(self.log.changes)
+                self.log.add(record, entry.number, entry.at)
+                events.extend(self.log.changes[known:])
             case records.WaitBegan():
                 events.append(WaitReport(entry.at, "", record.what, record.seconds))
             case records.Noted():
@@ -89,7 +88,7 @@ class _Step:
     def _add_command(self, entry: Entry, record: records.CommandRan) -> None:
         result = (record.exit, record.milliseconds, record.stdout, record.stderr)
         command = CommandReport(entry.number, entry.at, record.host, record.command, *result)
-        change = next((one for one in reversed(self.open_changes) if one.host == record.host), None)
+        change = next((one for one in reversed(self.log.running) if one.host == record.host), None)
         (change.commands if change else self._open_events).append(command)
 
     def _end_phase(self, entry: Entry, record: records.PhaseEnded) -> None:
@@ -100,18 +99,6 @@ class _Step:
         phase.ended, phase.outcome = entry.at, record.outcome
         phase.expected, phase.found, phase.advice = record.expected, record.found, record.advice
         phase.codes = record.codes
-
-    def _begin_change(self, entry: Entry, record: records.ChangeIntended | records.ChangeEnded) -> ChangeReport:
-        change = ChangeReport(entry.number, record.step, record.host, record.change, record.shown, entry.at)
-        self.open_changes.append(change)
-        self._open_events.append(change)
-        return change
-
-    def _end_change(self, entry: Entry, record: records.ChangeEnded) -> None:
-        begun = (one for one in self.open_changes if (one.change, one.host) == (record.change, record.host))
-        change = next(begun, None) or self._begin_change(entry, record)
-        self.open_changes.remove(change)
-        change.ended, change.result, change.detail = entry.at, record.result, record.detail
 
 
 class _Builder:

@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from typing import Literal
 
 from requorum import invocation
+from requorum.audit.journal.changes import ChangeReport
 from requorum.audit.journal.records import ABORT_TOO_LATE, Ended, Run
-from requorum.audit.report.model import ChangeReport, Effect, Report, StepReport
+from requorum.audit.report.model import Effect, Report, StepReport
 
 INTERRUPTED = "interrupted"
 """The outcome class of a run that was cut short, whether or not it recorded its end."""

@@ -15,11 +15,10 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 
 from requorum.audit import text, times
+from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.report.conclusion import conclude, rerun_command
 from requorum.audit.report.model import (
     AttachmentReport,
-    ChangeReport,
-    CommandReport,
     Event,
     NoteReport,
     Report,

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Generic, Literal, TypeVar
 
+from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.journal.records import (
     Attached,
     BackupVerified,
-    ChangeResult,
     Confirmed,
     Ended,
     HostSurveyed,
@@ -25,7 +25,6 @@ from requorum.audit.journal.records import (
 )
 from requorum.audit.plan_comparison import Comparison
 from requorum.audit.report.terms import RECOVERY, REPAIR, REPLAY, RESTORE, Terms
-from requorum.audit.text import title_of
 from requorum.audit.times import between
 
 Recorded = TypeVar("Recorded")
@@ -39,49 +38,6 @@ class Effect(Enum):
     ROLLED_BACK = "the failed step was rolled back"
     UNKNOWN = "an action failed partway"
     UNVERIFIED = "changes were applied but failed verification"
-
-
-@dataclass(frozen=True, slots=True)
-class CommandReport:
-    """One command and its output."""
-
-    record: int
-    """Its record number in the journal."""
-    at: str
-    """When it ended."""
-    host: str
-    command: str
-    exit: int | None
-    """The exit status; None if it never arrived."""
-    milliseconds: int
-    stdout: str
-    stderr: str
-
-
-@dataclass(slots=True)
-class ChangeReport:
-    """One change and the commands that applied it. If only its intent is recorded, the result is ``unknown``."""
-
-    record: int
-    step: str
-    host: str
-    change: str
-    shown: str
-    began: str
-    ended: str = ""
-    result: ChangeResult = "unknown"
-    detail: str = "The change was started, but its result was not recorded."
-    commands: list[CommandReport] = field(default_factory=list)
-
-    @property
-    def title(self) -> str:
-        """The change in one line: the file that it edits, or the start of its command."""
-        return title_of(self.shown) or self.change
-
-    @property
-    def has_effect(self) -> bool:
-        """Whether the change altered the host, or may have."""
-        return self.result in ("done", "failed", "unknown")
 
 
 @dataclass(slots=True)

@@ -81,9 +81,9 @@ class BriefFollower(Follower):
                 self._by_id[planned.step] = self._by_title.setdefault((planned.number, planned.title), _Step())
                 self._by_id[planned.step].hosts.append(planned)
         step = self._by_id.get(getattr(record, "step", ""))
-        if step is None or isinstance(record, ChangeIntended):
+        if step is None:
             super()._print(entry)
-        if step is not None:
+        else:
             step.began, step.last = step.began or entry.at, entry.at
             self._add(step, entry)
 
@@ -100,8 +100,6 @@ class BriefFollower(Follower):
                 self._begin_wait(record, f"`{title_of(record.shown)}`")
             case ChangeEnded():
                 self._waits.pop(record.step, None)
-                if record.result != "unknown":
-                    self._pending.pop((record.step, record.change), None)
                 step.changed.update([record.host], (one.host for one in step.hosts if one.step == record.step))
             case PhaseEnded():
                 self._waits.pop(record.step, None)

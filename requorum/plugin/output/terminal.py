@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import threading
 import time
-from dataclasses import dataclass
-from datetime import datetime
 
+from requorum.audit.journal.changes import ChangeLog, ChangeReport
 from requorum.audit.journal.file import Entry, Journal, JournalError, Tail
 from requorum.audit.journal.records import (
     ChangeEnded,
-    ChangeIntended,
     Mode,
     Noted,
     PhaseEnded,
@@ -24,6 +22,7 @@ from requorum.audit.journal.records import (
     WaitBegan,
 )
 from requorum.audit.text import title_of
+from requorum.audit.times import between
 from requorum.engine.roles import CONTROL_NODE
 from requorum.plugin.output.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, status_and_number, wrap
 from requorum.plugin.output.readiness import Readiness
@@ -41,17 +40,6 @@ SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed")
 """The topics of notes that appear in the last block or in a failure block instead."""
 _INDENT = " " * 24
 """Continuation lines start below the host name."""
-
-
-@dataclass
-class _PendingChange:
-    """A change that has started and has no known result."""
-
-    entry: Entry
-    record: ChangeIntended
-    since: float
-    """When the follower first saw it, on the monotonic clock."""
-    announced: bool = False
 
 
 class Follower:
@@ -81,7 +69,10 @@ class Follower:
         self._steps: dict[str, PlannedStep] = {}
         self._began: dict[str, str] = {}
         self._blocked = 0
-        self._pending: dict[tuple[str, str], _PendingChange] = {}
+        self._log = ChangeLog()
+        self._first_seen: dict[int, float] = {}
+        """When each change was first seen, by its record's number. The times are monotonic."""
+        self._announced: set[int] = set()
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._follow, name="requorum-terminal", daemon=True)
 
@@ -100,6 +91,7 @@ class Follower:
         while True:
             try:
                 for entry in self._tail.new():
+                    self._log.add(entry.record, entry.number, entry.at)
                     self._print(entry)
                 self._print_slow_changes()
             except JournalError as error:
@@ -114,17 +106,17 @@ class Follower:
         if self._blocked:
             self._write(labelled("blocked", f"{plural(self._blocked, 'later step')} did not start."), "blocked")
 
-    def _prefix(self, status: str, entry: Entry, step: str) -> str:
+    def _prefix(self, status: str, at: str, step: str) -> str:
         planned = self._steps.get(step)
         number, host = (planned.number, display_name(planned.host)) if planned else ("", "")
-        return f"{entry.at[11:19]}Z {status_and_number(status, number, 11)}  {host}: "
+        return f"{at[11:19]}Z {status_and_number(status, number, 11)}  {host}: "
 
     def _print_message(self, status: str, entry: Entry, step: str, text: str) -> None:
-        self._write(wrap(text, self._prefix(status, entry, step), _INDENT), "")
+        self._write(wrap(text, self._prefix(status, entry.at, step), _INDENT), "")
 
-    def _print_commands(self, status: str, entry: Entry, step: str, commands: list[str]) -> None:
+    def _print_commands(self, status: str, at: str, step: str, commands: list[str]) -> None:
         """Print commands unbroken. The first shares the line with the prefix if it fits there."""
-        prefix, indent = self._prefix(status, entry, step), " " * LABEL_WIDTH
+        prefix, indent = self._prefix(status, at, step), " " * LABEL_WIDTH
         first, *rest = commands
         lines = [prefix + first] if len(prefix + first) <= WIDTH else [prefix.rstrip(), indent + first]
         self._write("\n".join([*lines, *(indent + line for line in rest)]), "")
@@ -145,13 +137,8 @@ class Follower:
                 self._print_message("note", entry, record.step, record.text)
         elif isinstance(record, Noted) and self._refusals:
             self._write(labelled("refused", record.text), "failed")
-        elif isinstance(record, ChangeIntended):
-            self._pending[record.step, record.change] = _PendingChange(entry, record, time.monotonic())
-        elif isinstance(record, ChangeEnded):
-            if record.result != "unknown":
-                self._pending.pop((record.step, record.change), None)
-            if self._mode == "plan":
-                self._print_planned_change(entry, record)
+        elif isinstance(record, ChangeEnded) and self._mode == "plan":
+            self._print_planned_change(entry, record)
         elif isinstance(record, PhaseEnded) and record.outcome == "deferred":
             self._print_message("later", entry, record.step, record.found)
         elif isinstance(record, StepEnded):
@@ -159,24 +146,25 @@ class Follower:
 
     def _print_slow_changes(self) -> None:
         """Announce each slow change once."""
-        for change in self._pending.values():
-            if not change.announced and time.monotonic() - change.since > SLOW_CHANGE_SECONDS:
-                change.announced = True
-                limit = f" (at most {change.record.seconds:.0f} s)" if change.record.seconds else ""
-                what = self._where(change.record) + title_of(change.record.shown) + limit
-                self._print_commands("waiting", change.entry, change.record.step, [what])
+        for change in self._log.unresolved:
+            since = self._first_seen.setdefault(change.record, time.monotonic())
+            if change.record not in self._announced and time.monotonic() - since > SLOW_CHANGE_SECONDS:
+                self._announced.add(change.record)
+                limit = f" (at most {change.seconds:.0f} s)" if change.seconds else ""
+                what = self._where(change) + title_of(change.shown) + limit
+                self._print_commands("waiting", change.began, change.step, [what])
 
     def _print_planned_change(self, entry: Entry, record: ChangeEnded) -> None:
         first, *rest = record.shown.splitlines() if self._verbose else without_file_contents(record.shown)
-        self._print_commands("plan", entry, record.step, [self._where(record) + first, *rest])
+        self._print_commands("plan", entry.at, record.step, [self._where(record) + first, *rest])
 
-    def _where(self, change: ChangeIntended | ChangeEnded) -> str:
+    def _where(self, change: ChangeReport | ChangeEnded) -> str:
         """Return the words that name a change's host, unless that is the host of its step."""
         planned = self._steps.get(change.step)
         return "" if planned and planned.host == change.host else f"on {display_name(change.host)}: "
 
     def _status(self, record: StepEnded) -> str:
-        if record.outcome == "interrupted" and any(step == record.step for step, _ in self._pending):
+        if record.outcome == "interrupted" and any(one.step == record.step for one in self._log.unresolved):
             return "UNKNOWN"
         status = _STATUS.get(record.outcome, record.outcome)
         return _DRY_RUN_STATUS.get(self._mode, status) if record.outcome == "passed" else status
@@ -188,7 +176,7 @@ class Follower:
         planned = self._steps.get(record.step)
         title = planned.title if planned else record.step
         took = duration(self._began[record.step], entry.at) if record.step in self._began else ""
-        prefix = self._prefix(self._status(record), entry, record.step)
+        prefix = self._prefix(self._status(record), entry.at, record.step)
         if record.outcome == "skipped":
             self._write(wrap(f"{title} ({record.reason.rstrip('.')})", prefix, _INDENT), record.outcome)
             return
@@ -223,5 +211,5 @@ def without_file_contents(shown: str) -> list[str]:
 
 def duration(began: str, ended: str) -> str:
     """Return a step's duration in parentheses, or nothing if the clock was set back during the step."""
-    seconds = (datetime.fromisoformat(ended[:-1]) - datetime.fromisoformat(began[:-1])).total_seconds()
-    return f" ({seconds:.1f} s)" if seconds >= 0 else ""
+    seconds = between(began, ended)
+    return "" if seconds is None else f" ({seconds:.1f} s)"
