@@ -45,7 +45,6 @@ class Row:
 
     @property
     def heading(self) -> str:
-        """The change in one line."""
         return heading(self.planned or self.done)
 
     @property
@@ -74,7 +73,6 @@ class Comparison:
 
     @property
     def deviations(self) -> list[Row]:
-        """The rows that an auditor has to look at."""
         return [row for row in self.rows if row.deviates]
 
 

@@ -70,8 +70,6 @@ class Basis:
 
 @dataclass(frozen=True)
 class PlannedChange:
-    """One change on one host."""
-
     number: str
     title: str
     step: str
@@ -87,8 +85,6 @@ class PlannedChange:
 
 @dataclass(frozen=True)
 class Plan:
-    """A complete plan of one recovery."""
-
     cluster: str
     run: str
     operator: str
@@ -100,7 +96,6 @@ class Plan:
     changes: list[PlannedChange]
 
     def as_bytes(self) -> bytes:
-        """Return the file's content."""
         text = json.dumps({"format": FORMAT, "version": VERSION, **asdict(self)}, indent=2, ensure_ascii=False)
         return f"{text}\n".encode("utf-8", "backslashreplace")
 

@@ -41,7 +41,6 @@ class Meter:
         self.add(first)
 
     def add(self, update: Update) -> None:
-        """Take in a newer update."""
         self._last = update
         if update.done < self._samples[-1][1]:  # the work has started again
             self._samples = deque([(update.seconds, update.done)])

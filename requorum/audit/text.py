@@ -91,5 +91,4 @@ def title_of(shown: str) -> str:
 
 
 def is_diff(text: str) -> bool:
-    """Return whether the text is a unified diff rather than a command."""
     return bool(diff_path(text))

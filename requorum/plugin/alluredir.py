@@ -41,5 +41,4 @@ def take_over(config: pytest.Config) -> None:
 
 
 def alluredir_of(config: pytest.Config) -> Path | None:
-    """Return the directory of `--alluredir`, if it was given."""
     return config.stash.get(_DIRECTORY, None)

@@ -51,8 +51,6 @@ def _load_renderers() -> None:
 
 
 class Evidence:
-    """The reports and the seal of one run."""
-
     def __init__(self, config: pytest.Config, run: Run, write: Write) -> None:
         self._alluredir, self._run, self._write = alluredir_of(config), run, write
         self._is_brief = is_brief(config)

@@ -22,7 +22,6 @@ def install_handlers() -> None:
 
 
 def ignore() -> None:
-    """Ignore all three signals from now on."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 

@@ -93,7 +93,6 @@ class CappedBuffer:
         self._size = 0
 
     def write(self, data: bytes) -> None:
-        """Keep what still fits."""
         self._parts.append(data[: max(0, self._cap - self._size)])
         self._size += len(data)
 
@@ -104,12 +103,10 @@ class CappedBuffer:
 
     @property
     def data(self) -> bytes:
-        """The bytes that were kept."""
         return b"".join(self._parts)
 
     @property
     def truncated(self) -> bool:
-        """Whether any bytes were dropped."""
         return self._size > self._cap
 
 
@@ -122,14 +119,12 @@ class Digest:
         self.size = 0
 
     def write(self, data: bytes) -> None:
-        """Forward, hash and count the bytes."""
         self._write(data)
         self._hash.update(data)
         self.size += len(data)
 
     @property
     def sha256(self) -> str:
-        """The hexadecimal SHA-256 of all bytes so far."""
         return self._hash.hexdigest()
 
 

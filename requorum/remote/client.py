@@ -71,8 +71,6 @@ class _Call:
 
 @dataclass(frozen=True, slots=True)
 class _Exit:
-    """The exit code of a command and its duration."""
-
     exit: int
     seconds: float
 
@@ -544,7 +542,6 @@ class Remote:
 
 
 def not_started(host: str, found: str, advice: str) -> RemoteError:
-    """Return the error for a command that did not start."""
     return RemoteError(host, expected="the command to start", found=found, advice=advice)
 
 

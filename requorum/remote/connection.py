@@ -64,16 +64,13 @@ class SshConnection:
 
     @property
     def user(self) -> str:
-        """The user who is logged in."""
         return str(self.transport.get_username())
 
     @property
     def is_alive(self) -> bool:
-        """Whether the connection is still open, as far as this side knows."""
         return self.transport.is_active()
 
     def open_session(self, seconds: float) -> SshSession:
-        """Open a channel for one command."""
         return SshSession(open_session(self.transport, seconds))
 
     def close_last_hop(self) -> None:
@@ -383,7 +380,6 @@ class SshSession:
     channel: paramiko.Channel
 
     def relay(self, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
-        """Start the command, and forward its output."""
         channel = self.channel
         deadline = time.monotonic() + seconds
         poll = select.poll()
@@ -403,12 +399,10 @@ class SshSession:
             yield
 
     def answer(self, line: bytes) -> None:
-        """Reply to a prompt."""
         with suppress(OSError, EOFError, paramiko.SSHException):
             self.channel.sendall(line)
 
     def send_input(self, data: bytes, file: BinaryIO | None) -> None:
-        """Send the command's input, and end it."""
         channel = self.channel
         try:
             channel.sendall(data)
@@ -421,7 +415,6 @@ class SshSession:
             return
 
     def wait(self, seconds: float) -> int:
-        """Return the exit code."""
         if not self.channel.status_event.wait(seconds):
             raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
         if self.channel.exit_status < 0:
@@ -430,5 +423,4 @@ class SshSession:
         return self.channel.exit_status
 
     def close(self) -> None:
-        """Close the channel."""
         self.channel.close()

@@ -45,7 +45,6 @@ os.register_at_fork(after_in_child=_account_locks.clear)  # a thread that holds 
 
 
 def current() -> Credentials:
-    """Return the credentials of this process."""
     return _current
 
 

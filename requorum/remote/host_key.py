@@ -32,8 +32,6 @@ _KRL_SECONDS = 10
 
 @dataclass(frozen=True, slots=True)
 class KnownKey:
-    """One host key from a known_hosts file, and where it was found."""
-
     type: str
     blob: bytes
     marker: str
@@ -44,8 +42,6 @@ class KnownKey:
 
 @dataclass(frozen=True, slots=True)
 class KnownKeys:
-    """What the known_hosts files contain for one host."""
-
     name: str
     """The name that `keys` are known for, spelled as in the files: ``host``, or ``[host]:port``."""
     keys: tuple[KnownKey, ...]

@@ -47,8 +47,6 @@ def _try_lock(descriptor: int) -> bool:
 
 
 class JumpQueue:
-    """The queue of logins to one jump host."""
-
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._busy = 0

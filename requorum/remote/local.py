@@ -15,8 +15,6 @@ from requorum.remote.result import CommandEnded, OnCommand, Result, as_text
 
 @dataclass(frozen=True)
 class LocalRunner:
-    """Run scripts on the control node."""
-
     name: str
     on_command: OnCommand
 

@@ -56,7 +56,6 @@ class LocalConnection:
             return session
 
     def close(self) -> None:
-        """Close the pipes of all commands."""
         with self._lock:
             self.is_alive = False
             for session in list(self._sessions):
@@ -96,7 +95,6 @@ class LocalSession:
         threading.Thread(target=reap, daemon=True).start()
 
     def relay(self, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
-        """Start the command, and forward its output."""
         with self._lock:
             self._start(command)
             sinks = {pipe.fileno(): sink for pipe, sink in zip(self._outputs, (stdout, stderr), strict=True)}
@@ -123,13 +121,11 @@ class LocalSession:
             yield
 
     def answer(self, line: bytes) -> None:
-        """Reply to a prompt."""
         with self._lock, suppress(OSError):
             if self._input is not None:
                 self._input.write(line)
 
     def send_input(self, data: bytes, file: BinaryIO | None) -> None:
-        """Send the command's input, and end it."""
         with self._lock:
             pipe, self._input = self._input, None
         if pipe is None:
@@ -143,7 +139,6 @@ class LocalSession:
                     return
 
     def wait(self, seconds: float) -> int:
-        """Return the exit code."""
         if not self._ended.wait(seconds):
             raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
         if self._exit_code < 0:
@@ -151,7 +146,6 @@ class LocalSession:
         return self._exit_code
 
     def close(self) -> None:
-        """Close the command's pipes."""
         with self._lock:
             self._is_closed = True
             for pipe in filter(None, (self._input, *self._outputs)):

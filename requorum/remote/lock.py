@@ -49,8 +49,6 @@ class Owner:
 
 @dataclass(frozen=True, slots=True)
 class HostLock:
-    """The state of the lock on a host."""
-
     line: str
     """The content of the lock file."""
     alive: bool

@@ -39,7 +39,6 @@ def harmless(command: str) -> str:
 
 
 def recorded_output(command: str, stdout: str) -> str:
-    """Return what may be recorded of a command's standard output."""
     if isinstance(command, _Declared):
         return redact(command.output_filter(stdout))
     return omitted(stdout)
@@ -57,5 +56,4 @@ def recorded_errors(stderr: str) -> str:
 
 @lru_cache(maxsize=128)  # the same few commands are sent to every host many times
 def recorded_command(command: str) -> str:
-    """Return what may be recorded of a command."""
     return redact(_CONTENT.sub("[content]", command))

@@ -13,8 +13,6 @@ def as_text(data: bytes) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """One finished command."""
-
     command: str
     """The script as the caller gave it."""
     exit: int

@@ -42,7 +42,6 @@ def temp_directory() -> Iterator[Path]:
 
 
 def is_temporary(path: Path) -> bool:
-    """Return whether a path is inside a `temp_directory`."""
     return any(parent.name.startswith(_PREFIX) for parent in path.parents)
 
 

@@ -88,7 +88,6 @@ class Backend(BaseBackend):
         return as_text(data)
 
     def encode(self, data: str) -> bytes:
-        """Encode as UTF-8."""
         return data.encode()
 
     def get_sudo_command(self, command: str, sudo_user: str | None) -> str:

@@ -26,12 +26,10 @@ RUNTIMES: Mapping[str, Runtime] = {
 
 
 def runtime_for(detected: RuntimeFacts) -> Runtime:
-    """Return the runtime that was detected."""
     return RUNTIMES[detected.profile.name if detected.kind == "static-pod" else detected.kind]
 
 
 def runtime_of(facts: HostFacts) -> Runtime:
-    """Return the runtime of a host."""
     return runtime_for(facts.unit.runtime)
 
 

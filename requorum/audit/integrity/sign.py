@@ -187,7 +187,6 @@ def _is_canonical(signature: bytes) -> bool:
 def _check(
     arguments: list[str], signature: bytes, message: bytes = b"", descriptors: Sequence[int] = ()
 ) -> subprocess.CompletedProcess[bytes]:
-    """Run `ssh-keygen -Y` on a signature."""
     with _piped(signature) as reader:
         command = ["ssh-keygen", "-Y", *arguments, "-s", f"/dev/fd/{reader}"]
         return _call(command, message, descriptors=[reader, *descriptors])

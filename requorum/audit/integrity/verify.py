@@ -61,14 +61,11 @@ class JournalFacts:
 
     @property
     def records(self) -> int:
-        """The number of valid records."""
         return len(self.hashes) - 1
 
 
 @dataclass(slots=True)
 class Verification:
-    """Everything that was found out about one directory."""
-
     journal: JournalFacts = field(default_factory=JournalFacts)
     seal: Seal | None = None
     digest: str = ""
@@ -97,7 +94,6 @@ class Verification:
         return Status.UNUSABLE if self.unchecked else Status.INTACT if self.seal else Status.UNSEALED
 
     def add(self, kind: str, path: str, detail: str = "") -> None:
-        """Add a finding."""
         self.findings.append(Finding(kind, path, detail))
 
 

@@ -20,13 +20,11 @@ _HEADLINES = {
 
 
 def describe_finding(finding: Finding) -> str:
-    """Return a finding as one line."""
     text = f"{finding.kind:9} {finding.path}" + (f": {finding.detail}." if finding.detail else "")
     return visible(text).replace("\n", "⟨U+000A⟩")
 
 
 def describe_verification(directory: Path, found: Verification) -> str:
-    """Return the output of `requorum verify`."""
     return "\n".join([*map(describe_finding, found.findings), describe_rows(rows_of(directory, found))])
 
 

@@ -99,8 +99,6 @@ def _encodable(value: object) -> object:
 
 
 class Journal:
-    """Append to and read one journal file."""
-
     def __init__(self, path: Path) -> None:
         self.path = path
         self._end = (0, 0, START)  # file size, record number and hash after this object's last write

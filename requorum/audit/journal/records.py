@@ -66,8 +66,6 @@ class Run:
 
 @dataclass(frozen=True)
 class HostSurveyed:
-    """What the survey found on one host."""
-
     kind: ClassVar[str] = "host"
     host: str
     reached: bool
@@ -79,8 +77,6 @@ class HostSurveyed:
 
 @dataclass(frozen=True)
 class VerdictGiven:
-    """The verdict and the evidence for it."""
-
     kind: ClassVar[str] = "verdict"
     verdict: str
     proof: tuple[str, ...]
@@ -107,8 +103,6 @@ class VerdictGiven:
 
 @dataclass(frozen=True)
 class RepairFound:
-    """A repair that the run plans, makes or rolls back."""
-
     kind: ClassVar[str] = "repair"
     name: str
     title: str
@@ -243,8 +237,6 @@ class PlanRecorded:
 
 @dataclass(frozen=True)
 class PlannedStep:
-    """One step on one host."""
-
     step: str
     number: float
     """An integer for a shipped step. A site step may have a fraction."""
@@ -265,8 +257,6 @@ class Planned:
 
 @dataclass(frozen=True)
 class StepBegan:
-    """A step started on its host."""
-
     kind: ClassVar[str] = "step-began"
     step: str
     host: str
@@ -274,8 +264,6 @@ class StepBegan:
 
 @dataclass(frozen=True)
 class StepEnded:
-    """A step ended."""
-
     kind: ClassVar[str] = "step-ended"
     step: str
     host: str
@@ -286,8 +274,6 @@ class StepEnded:
 
 @dataclass(frozen=True)
 class PhaseBegan:
-    """A precondition, action or postcondition started."""
-
     kind: ClassVar[str] = "word-began"
     step: str
     host: str
@@ -344,8 +330,6 @@ class ChangeIntended:
 
 @dataclass(frozen=True)
 class ChangeEnded:
-    """The result of a change."""
-
     kind: ClassVar[str] = "change-ended"
     step: str
     host: str
@@ -362,8 +346,6 @@ class ChangeEnded:
 
 @dataclass(frozen=True)
 class WaitBegan:
-    """The run started to wait for `what`, with a timeout of `seconds`."""
-
     kind: ClassVar[str] = "wait-began"
     step: str
     host: str
@@ -397,8 +379,6 @@ class SectionBegan:
 
 @dataclass(frozen=True)
 class SectionEnded:
-    """An `allure.step` in site code ended."""
-
     kind: ClassVar[str] = "section-ended"
     step: str
     host: str

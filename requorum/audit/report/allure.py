@@ -102,7 +102,6 @@ class _Writer:
         return Attachment(name=visible(attached.name), source=source, type=attached.media_type)
 
     def add_events(self, item: TestResult | TestStepResult, events: Iterable[Event]) -> None:
-        """Add events to a result or to one of its steps."""
         for event in events:
             if isinstance(event, AttachmentReport):
                 item.attachments.append(self.copy(event.attached))
@@ -142,7 +141,6 @@ class _Writer:
         return item
 
     def event(self, event: CommandReport | ChangeReport | WaitReport | NoteReport | SectionReport) -> TestStepResult:
-        """Convert an event to an Allure step."""
         match event:
             case SectionReport():
                 item = _item(event.title, _STATUS[event.outcome], event.began, event.ended or self.last)
@@ -162,7 +160,6 @@ class _Writer:
                 return _item(f"{clock(event.at)} UTC  note: {event.text}", Status.PASSED, event.at, event.at)
 
     def phase(self, phase: PhaseReport) -> TestStepResult:
-        """Convert a phase and its events."""
         name = f"{clock(phase.began)} UTC  {phase.kind}: {phase.text}"
         item = _item(name, _STATUS[phase.outcome], phase.began, phase.ended or self.last)
         item.statusDetails = _details(phase)
@@ -170,7 +167,6 @@ class _Writer:
         return item
 
     def step(self, report: Report, step: StepReport, order: int) -> TestResult:
-        """Convert one step on one host."""
         began = step.began or step.ended or self.last
         title = f"{step.name} [{'control node' if step.host == _CONTROL_NODE else step.host}]"
         result = self._result(report, step.id, title, step.stage or "Steps", step.host, order)

@@ -55,8 +55,6 @@ class AllureError(Exception):
 
 @dataclass(frozen=True)
 class Allure:
-    """An installed Allure."""
-
     command: tuple[str, ...]
     major: int
 

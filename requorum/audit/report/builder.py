@@ -54,7 +54,6 @@ class _Step:
         return (next(sections, None) or phase or self.report).events
 
     def add(self, entry: Entry) -> None:
-        """Add something that happened during this step."""
         record, events = entry.record, self._open_events
         if not isinstance(record, records.CommandRan):  # polling commands do not end a wait
             last = next((event for event in reversed(events) if not isinstance(event, CommandReport)), None)
@@ -120,7 +119,6 @@ class _Builder:
         return self._steps[name]
 
     def add(self, entry: Entry) -> None:
-        """Add an entry to the part of the report that it belongs to."""
         record, report = entry.record, self._report
         match record:
             case records.Run():

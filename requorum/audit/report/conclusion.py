@@ -48,7 +48,6 @@ class Conclusion:
 
     @property
     def title(self) -> str:
-        """The headline and the state in one line."""
         return f"{self.headline}: {self.state}" if self.state else self.headline
 
 

@@ -43,7 +43,6 @@ _EVENT_KINDS = {
 
 
 def render_page(report: Report) -> str:
-    """Return the text of report.html."""
     template = _environment().get_template("report.html.j2")
     recovery = recovery_of(report)
     return template.render(

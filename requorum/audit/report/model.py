@@ -42,8 +42,6 @@ class Effect(Enum):
 
 @dataclass(slots=True)
 class WaitReport:
-    """A wait for `what`, with a timeout of `seconds`."""
-
     began: str
     until: str
     """When the wait ended; empty if that was not recorded."""
@@ -53,8 +51,6 @@ class WaitReport:
 
 @dataclass(frozen=True, slots=True)
 class NoteReport:
-    """A note for the reader."""
-
     at: str
     host: str
     text: str
@@ -109,14 +105,11 @@ class PhaseReport:
 
     @property
     def is_failure(self) -> bool:
-        """Whether the phase failed or was interrupted."""
         return self.outcome in ("failed", "interrupted")
 
 
 @dataclass(slots=True)
 class StepReport:
-    """One step on one host."""
-
     id: str
     number: float
     title: str
@@ -160,7 +153,6 @@ class StepReport:
 
     @property
     def failed_phase(self) -> PhaseReport | None:
-        """The phase that failed or was interrupted, if any."""
         return next((phase for phase in self.phases if phase.is_failure), None)
 
     @property
@@ -185,8 +177,6 @@ class StepReport:
 
 @dataclass(frozen=True)
 class Timed(Generic[Recorded]):
-    """A record, and when it was written."""
-
     at: str
     record: Recorded
 
@@ -216,8 +206,6 @@ class Chain:
 
 @dataclass(slots=True)
 class Report:
-    """One run."""
-
     chain: Chain
     began: str = ""
     last: str = ""
@@ -253,7 +241,6 @@ class Report:
 
     @property
     def verdict(self) -> VerdictGiven | None:
-        """The latest verdict, if any."""
         return self.verdicts[-1].record if self.verdicts else None
 
     @property

@@ -96,7 +96,6 @@ def function_of(step: str) -> str:
 
 
 def outline_of(report: Report) -> RunOutline:
-    """Return the outline of a run."""
     run, verdict = report.run, report.verdicts[0] if report.verdicts else None
     final = {name for name, meaning in MEANINGS.items() if meaning.changes_members}
     final |= {name for repair in report.repairs for name in repair.no_return_steps}

@@ -69,7 +69,6 @@ class Recovery:
 
     @property
     def operators(self) -> tuple[str, ...]:
-        """The operators, in order of appearance."""
         return tuple(dict.fromkeys(run.operator for run in self.runs if run.operator))
 
     @property
@@ -100,7 +99,6 @@ class Recovery:
 
 
 def recovery_of(report: Report) -> Recovery:
-    """Return the recovery that a run belongs to."""
     runs, run = (*report.earlier, outline_of(report)), report.run
     if run and run.mode in ("recovery", "abort") and run.recovery != run.run and not report.earlier:
         runs = (RunOutline(run.recovery, "unrecorded"), *runs)  # as in journals of the first release

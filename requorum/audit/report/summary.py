@@ -29,8 +29,6 @@ class UnknownChange:
 
 @dataclass(frozen=True, slots=True)
 class SkippedStep:
-    """A step or check that was skipped on one host."""
-
     step: str
     host: str
     reason: str
@@ -49,7 +47,6 @@ class Restored:
 
     @classmethod
     def of(cls, given: SnapshotGiven) -> Restored:
-        """Return the summary of a record."""
         return cls(given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum)
 
 

@@ -23,7 +23,6 @@ class Terms:
     is_rollback: bool = False
 
     def rolled_back(self) -> Terms:
-        """Return the terms for an abort of this procedure."""
         return replace(self, done="ROLLED BACK", confirmed="abort", is_rollback=True)
 
 

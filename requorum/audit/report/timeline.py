@@ -125,8 +125,6 @@ class Label:
 
 @dataclass(frozen=True, slots=True)
 class Lane:
-    """The states of a member or of the cluster, and the actions on it."""
-
     name: str
     role: str
     states: tuple[Bar, ...]
@@ -137,8 +135,6 @@ class Lane:
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """Everything that the template draws."""
-
     lanes: tuple[Lane, ...]
     runs: tuple[Bar, ...]
     run_labels: tuple[Label, ...]

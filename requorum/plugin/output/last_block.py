@@ -35,7 +35,6 @@ _TONES = {
 
 
 def tone_of(line: str) -> str:
-    """Return the tone of a labelled line of the last block."""
     return _TONES.get(line[:LABEL_WIDTH].rstrip(), "")
 
 
@@ -140,8 +139,6 @@ def _members(ended: Ended, final: Diagnosis | None) -> str:
 
 @dataclass(frozen=True)
 class FailedStep:
-    """A step that failed on one host."""
-
     title: str
     failure: Failure
     run_changes: str

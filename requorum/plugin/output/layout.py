@@ -28,7 +28,6 @@ _SHELL_SYNTAX = re.compile(r" (--?[A-Za-z]|\|\|? |&& |>>? |\$\()")
 
 
 def set_width(columns: int = WIDTH) -> None:
-    """Set the width at which this process wraps prose."""
     global _width
     _width = columns
 

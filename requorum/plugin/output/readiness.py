@@ -82,8 +82,6 @@ class _Result:
 
 
 class Readiness:
-    """Collects the records of a run by step."""
-
     def __init__(self, records: Iterable[Record] = ()) -> None:
         self._results: dict[tuple[float, str], _Result] = {}
         """By the step's number and title."""

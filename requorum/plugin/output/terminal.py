@@ -77,7 +77,6 @@ class Follower:
         self._thread = threading.Thread(target=self._follow, name="requorum-terminal", daemon=True)
 
     def start(self) -> None:
-        """Start following the journal."""
         self._thread.start()
 
     def stop(self) -> None:
@@ -188,7 +187,6 @@ class Follower:
 
 
 def display_name(host: str) -> str:
-    """Return a host's name for messages."""
     return "control node" if host == CONTROL_NODE else host
 
 

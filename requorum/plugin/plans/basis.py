@@ -107,7 +107,6 @@ def placeholders_of(run: Run) -> tuple[tuple[str, str], ...]:
 
 
 def simulated_changes(records: Iterable[Record], placeholders: Sequence[tuple[str, str]]) -> list[PlannedChange]:
-    """Return the changes in the journal of a simulation."""
     steps: dict[str, PlannedStep] = {}
     changes = []
     for record in records:

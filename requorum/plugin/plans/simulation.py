@@ -80,7 +80,6 @@ def _failures(records: list[Record]) -> list[str]:
 
 
 def is_child() -> bool:
-    """Return whether this process is a simulation."""
     return _VARIABLE in os.environ
 
 

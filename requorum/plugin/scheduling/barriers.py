@@ -131,7 +131,6 @@ class Barriers:
             self._reasons.append(reason)
 
     def set_plan(self, plan: Sequence[Placed]) -> None:
-        """Set the run's items, in order."""
         self._plan, self._groups = tuple(plan), ordering.groups_of(plan)
         self._index = {placed.nodeid: index for index, placed in enumerate(plan)}
 

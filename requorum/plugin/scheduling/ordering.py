@@ -14,8 +14,6 @@ Location = tuple[str, int | None, str]
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The position of one step on one host."""
-
     number: float
     host: str
     rank: int
@@ -36,8 +34,6 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Placed:
-    """An item of the run with its position."""
-
     nodeid: str
     location: Location
     place: Place

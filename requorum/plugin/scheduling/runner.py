@@ -65,7 +65,6 @@ def step_of(item: pytest.Item) -> Step:
 
 
 def host_of(item: pytest.Item) -> str:
-    """Return an item's host, from its step id."""
     return step_id(item.nodeid).partition("[")[2].rstrip("]")
 
 
@@ -163,7 +162,6 @@ class StepRunner:
             raise
 
     def place_of(self, item: pytest.Item) -> Place:
-        """Return an item's position in the run."""
         step, host = step_of(item), host_of(item)
         order = (CONTROL_NODE, *self.run.inventory.all_names)
         later = step.on == Role.JOINERS and host not in self.run.added
@@ -173,7 +171,6 @@ class StepRunner:
     # How a step goes
 
     def not_run(self, nodeid: str, why: str) -> None:
-        """Record a step that did not start because the run was stopped."""
         self._record_end(nodeid, "blocked", f"not started: {why}")
 
     def interrupt(self) -> None:
@@ -344,7 +341,6 @@ class StepRunner:
         return not self.run.changes or site_of(item) is not None
 
     def pytest_unconfigure(self) -> None:
-        """Close the connections and release the lock."""
         self.run.close()
 
 

@@ -131,12 +131,10 @@ class Lanes:
 
     @property
     def nodes(self) -> list[WorkerController]:
-        """The workers that are alive."""
         return list(self._lanes)
 
     @property
     def collection_is_completed(self) -> bool:
-        """Whether every worker has reported its collection."""
         return len(self._collections) >= self._workers
 
     @property
@@ -146,15 +144,12 @@ class Lanes:
 
     @property
     def has_pending(self) -> bool:
-        """Whether any worker has an item."""
         return any(lane.queued is not None or lane.running is not None for lane in self._lanes.values())
 
     def add_node(self, node: WorkerController) -> None:
-        """Add a worker that has started."""
         self._lanes[node] = Lane()
 
     def add_node_collection(self, node: WorkerController, collection: Sequence[str]) -> None:
-        """Store the node ids that a worker collected, in order."""
         self._collections[node] = list(collection)
 
     def schedule(self) -> None:

@@ -65,6 +65,5 @@ def _force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
 
 
 def _describe_removal(etcd: EtcdMember, fence_error: str) -> str:
-    """Describe the state of a host whose member was removed."""
     state = f"It could not be fenced ({fence_error}). A rerun fences it first." if fence_error else "It is fenced."
     return f"{etcd.name} is no longer a member. {state} Its data is kept."

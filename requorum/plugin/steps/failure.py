@@ -40,7 +40,6 @@ class Failure:
 
     @property
     def codes(self) -> tuple[str, ...]:
-        """The distinct codes of the problems."""
         return unique(problem.code for problem in self.problems)
 
     @property
@@ -78,8 +77,6 @@ class Failure:
 
 
 class StepFailedError(Exception):
-    """A phase of a step failed."""
-
     def __init__(self, failure: Failure) -> None:
         super().__init__(failure.expected)
         self.failure = failure

@@ -142,8 +142,6 @@ class StepSkippedError(Exception):
 
 @dataclass
 class StepContext:
-    """The state of a running step."""
-
     run: Run
     id: str
     host: str
@@ -353,7 +351,6 @@ class _Phase:
         return replace(failure, effect=effect, details=(*failure.details, result))
 
     def _failure(self, error: BaseException, effect: Effect) -> Failure:
-        """Turn an expected error into a failure."""
         context = current_step()
         host = context.host if context.host != CONTROL_NODE else CONTROL_NODE_LABEL
         advice = (self.otherwise or (FIX_AND_RERUN if context.is_site else self.default_advice),)

@@ -80,7 +80,6 @@ def _choose_manifest(facts: HostFacts, node: str, installer: str) -> str:
 
 
 def check_node_service(facts: HostFacts) -> list[Problem]:
-    """Return a problem if the node service is not running."""
     runtime = facts.unit.runtime
     if runtime.node == "active":
         return []
