@@ -572,7 +572,11 @@ def _copied_revision(cluster: Any, member: Any) -> Any:
 
 _REMOVED_ATTRIBUTES: tuple[tuple[str, str, object], ...] = (
     ("requorum.engine.fixtures.cluster.Cluster", "copied_revision", _copied_revision),
-    ("requorum.engine.run.Run", "ansible", property(lambda run: run.local_state.get("ansible"))),
+    (
+        "requorum.engine.run.Run",
+        "ansible",
+        property(lambda run: resolve_name("requorum.platforms.ansible.fixture.surveyed_file")(run)),
+    ),
     ("requorum.engine.run.Run", "undoing", property(_Undoing)),
     (
         "requorum.facts.host.HostFacts",

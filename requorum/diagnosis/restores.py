@@ -7,12 +7,29 @@ so no cluster from before it has that ID.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.restore import has_restored_data, started_hosts
+
+
+@dataclass(frozen=True)
+class RestorePlan:
+    """What a diagnosis has found about a restore."""
+
+    restore: Restore | None = None
+    """Under RESTORE, the restore to carry out."""
+    snapshot: Snapshot | None = None
+    """What `--restore` names or a replay makes; None if there is none, or if it is unusable."""
+    is_already_restored: bool = False
+    """The cluster already comes from that snapshot. The verdict is an ordinary one."""
+    is_salvage: bool = False
+    """The snapshot is to come from a replay, even if no option has asked for one."""
+    survey: Survey | None = field(default=None, compare=False, repr=False)
+    """The survey after its comparison with the snapshot. A new restore has dropped the markers from it."""
 
 
 @dataclass(frozen=True)

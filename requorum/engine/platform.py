@@ -24,7 +24,7 @@ class Platform(Generic[RunT]):
     """
 
     name: ClassVar[str]
-    """The name of the platform's fact, and its key in `facts.clients` or `Run.local_state`."""
+    """The name of the platform's fact, and its key in `facts.clients`."""
     is_quick: ClassVar[bool] = False
     """The survey command is run together with `QUICK_FACTS`."""
 

@@ -7,7 +7,7 @@ import platform
 import secrets
 import socket
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -15,7 +15,7 @@ from datetime import datetime, timezone
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO, Any, Protocol
+from typing import IO, Any, Protocol, TypeVar, runtime_checkable
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
@@ -29,7 +29,9 @@ from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
+from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.by_type import ByType
 from requorum.engine.comparisons.members import compare_members
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
@@ -69,10 +71,22 @@ _PER_PROCESS = (
     "_running",
     "_roles",
     "resources",
+    "_origin",
 )
 """The attributes of a Run that are not sent to workers. Each process creates its own."""
 
 
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Login:
+    """What the login check has found. It is one of a diagnosis's plans."""
+
+    auth_enabled: bool = False
+
+
+@runtime_checkable
 class Resource(Protocol):
     """Something that a procedure keeps open until the run ends."""
 
@@ -105,8 +119,8 @@ class Run:
     client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
     platforms: Sequence[Platform[Run]] = ()
-    local_state: dict[str, object] = field(default_factory=dict)
-    """What each platform read on the control node, by platform name."""
+    local_state: ByType = field(default_factory=ByType)
+    """What the platforms and the plugin have read on the control node."""
     assumed: Diagnosis | None = None
     """The outage that the current step assumes in place of `diagnosis`. See `checks_readiness`."""
     approved_plan: str = ""
@@ -117,12 +131,8 @@ class Run:
     """The IDs of the steps that make a change in that plan."""
     approved_changes: frozenset[str] = frozenset()
     """The lines that describe those changes."""
-    auth_enabled: bool = False
-    """The survivor was found to have v3 authentication enabled."""
     request: Request = field(default_factory=Request)
     """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
-    is_salvaging: bool = False
-    """The diagnosis has turned into a salvage, even if no option has asked for one."""
 
     def __post_init__(self) -> None:
         self.request = replace(self.request, decisions=self.inventory.decisions)
@@ -155,7 +165,8 @@ class Run:
         self.model: Model | None = None
         self.lock: IO[str] | None = None
         self._has_all_locks = False
-        self.resources: dict[str, Resource] = {}
+        self.resources = ByType()
+        self._origin = self
         self.surveyed_at = time.monotonic()
 
     def __getstate__(self) -> dict[str, Any]:
@@ -173,6 +184,36 @@ class Run:
         """Put these flags in place of the present ones."""
         self.inventory = with_decisions(self.inventory, decisions)
         self.surveyor = replace(self.surveyor, lost=frozenset(h.name for h in self.inventory.etcd.hosts if h.lost))
+
+    def adopt(self, found: Diagnosis | None) -> None:
+        """Store a diagnosis. That of a restore comes with its own survey, and may begin another recovery."""
+        self.diagnosis = found
+        self.survey = (found and found.plan(RestorePlan).survey) or self.survey
+        self.adopt_recovery()
+
+    def with_diagnosis(self, found: Diagnosis | None) -> Run:
+        """Return a view of this run that has adopted a diagnosis."""
+        view = self._view()
+        view.adopt(found)
+        return view
+
+    def with_request(self, request: Request) -> Run:
+        """Return a view of this run as if the operator had asked for something else."""
+        view = self._view()
+        view.request = request
+        view.decide(request.decisions)
+        return view
+
+    def _view(self) -> Run:
+        """Return a copy that shares the connections, the journal and the resources. It is only for reading."""
+        view = object.__new__(type(self))  # `copy` would open new connections, as for a worker
+        view.__dict__.update(self.__dict__)
+        return view
+
+    def resource(self, kind: type[T], make: Callable[[Run], T]) -> T:
+        """Return this process's only object of a kind, such as a cache. `make` gets the run itself, never a view."""
+        found = self.resources.get(kind)
+        return self.resources.put(make(self._origin)) if found is None else found
 
     def make_model(self) -> None:
         """Make the executors simulate their changes, starting from the survey."""
@@ -263,6 +304,18 @@ class Run:
     def changes(self) -> bool:
         """This run may change hosts once the operator has confirmed."""
         return self.mode in ("recovery", "abort")
+
+    @property
+    def is_restoring(self) -> bool:
+        """This run is to begin or continue a restore of any kind, even if it is refused."""
+        is_resumed = any(marker.restore and marker.restore.replayed for marker in self.own_markers)
+        is_salvage = self.diagnosis is not None and self.diagnosis.plan(RestorePlan).is_salvage
+        return is_resumed or is_salvage or bool(self.request.restore or self.request.to_revision)
+
+    @property
+    def auth_enabled(self) -> bool:
+        """The survivor was found to have v3 authentication enabled."""
+        return self.diagnosis is not None and self.diagnosis.plan(Login).auth_enabled
 
     @property
     def acts(self) -> bool:
@@ -546,8 +599,9 @@ class Run:
             dialler.close()
         for remote in self.remotes.values():
             remote.close()
-        for resource in self.resources.values():
-            resource.close()
+        for resource in self.resources:
+            if isinstance(resource, Resource):
+                resource.close()
         if self.lock is not None:
             self.lock.close()
 

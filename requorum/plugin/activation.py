@@ -16,7 +16,7 @@ from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
 from requorum.plugin.controller import WAL_KEY, WORKER_INPUT_KEY, Controller
 from requorum.plugin.output import progress_hooks
-from requorum.plugin.output.confirm import SITE_STEPS
+from requorum.plugin.output.confirm import SiteSteps
 from requorum.plugin.plans import approval as plan_approval
 from requorum.plugin.plans import simulation as plan_simulation
 from requorum.plugin.scheduling import barriers
@@ -85,7 +85,7 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
     config.pluginmanager.register(steps, NAME)
     if sites:
         steps.sites = sites
-        steps.run.local_state[SITE_STEPS] = [step for site in sites.sites for step in site.steps.values()]
+        steps.run.local_state.put(SiteSteps(step for site in sites.sites for step in site.steps.values()))
         config.pluginmanager.register(sites)
         config.pluginmanager.register(AllureRecorder(steps.run))
     config.pluginmanager.register(ReadinessRunner(steps.run))

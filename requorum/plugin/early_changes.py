@@ -34,7 +34,6 @@ from requorum.plugin.output.screen import Write
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.procedures.registry import means_of
-from requorum.procedures.restore.salvage.procedure import is_restoring
 
 EarlyChange = Callable[[Run, pytest.Config, Write, str], None]
 
@@ -81,7 +80,7 @@ def _apply_on_hosts(
 def find_sources(run: Run) -> dict[str, Process | str]:
     """Return, by host, the process or directory whose files this run puts back. No approved plan covers that."""
     reached, inventory = list(run.reached.values()), run.inventory
-    if run.mode != "recovery" or run.approved_plan or is_restoring(run):
+    if run.mode != "recovery" or run.approved_plan or run.is_restoring:
         return {}
     sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.decisions.accept_loss)}
     if sources and _has_undecided_clusters(run):  # One that serves may be unrelated, and in the inventory by mistake.

@@ -1,12 +1,14 @@
 """The extension point for what a run does to a cluster.
 
-A procedure is a view of a run and has no state of its own. What it finds goes into the diagnosis, which the workers receive.
+A procedure is a view of a run and has no state of its own. It never changes the run. What it finds goes into its plan in
+the diagnosis, which the workers receive.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
+from copy import copy
 
 from requorum.audit.journal.records import Record
 from requorum.audit.report.terms import Terms
@@ -24,6 +26,12 @@ class Procedure(ABC):
     def __init__(self, run: Run) -> None:
         self.run = run
 
+    def knowing(self, found: Diagnosis) -> Procedure:
+        """Return this procedure for a view of the run that has this diagnosis."""
+        other = copy(self)
+        other.run = self.run.with_diagnosis(found)
+        return other
+
     # Asked of every procedure. One that is not concerned adds nothing.
 
     def prepare(self) -> None:  # noqa: B027
@@ -32,6 +40,10 @@ class Procedure(ABC):
     def advise_unconfigured(self, hosts: Collection[str]) -> str:
         """Return how hosts get back the configuration that they have lost, if this procedure knows a way."""
         return ""
+
+    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis | None:
+        """Return this procedure's own verdict, if it has one. `ordinary` computes that of a recovery."""
+        return None
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles."""

@@ -101,7 +101,4 @@ class HistoryRepair(Repair):
     @property
     def compare(self) -> Compare:
         """The comparison that reads the hosts' keys. The run keeps its results."""
-        comparison = self.run.resources.get(self.name)
-        if not isinstance(comparison, HistoryComparison):
-            comparison = self.run.resources[self.name] = HistoryComparison(self.run.remotes)
-        return comparison.shortfall
+        return self.run.resource(HistoryComparison, lambda run: HistoryComparison(run.remotes)).shortfall

@@ -1,33 +1,26 @@
-"""Survey the cluster, let the procedures diagnose it, and journal the result."""
+"""Survey the cluster, store the decision on the run, and journal both."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 
 from requorum.audit.journal.records import HostSurveyed, VerdictGiven
 from requorum.decisions import Decisions
-from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
 from requorum.diagnosis.remembered import recall_decisions
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import as_sentence, lines
-from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.run import Run
-from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
-from requorum.platforms.patroni.fixture import add_patroni
 from requorum.problems import Problem
-from requorum.procedures.base import Procedure
+from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
-from requorum.procedures.registry import Procedures, means_of, repairable_faults, unknown_repairs
-from requorum.procedures.restore.facts import read_users
-from requorum.procedures.restore.salvage.procedure import forget_salvage, is_restoring
+from requorum.procedures.registry import Procedures
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -47,46 +40,38 @@ def examine(run: Run, breaking: str = "", *, may_go_ahead: bool = False) -> None
 
     With `may_go_ahead`, the hosts that are declared lost may still be being dialled afterwards. See `_can_go_ahead`.
     """
-    began, procedures = time.monotonic(), Procedures(run).all
-    for procedure in procedures:
+    for procedure in Procedures(run).all:
         procedure.prepare()
-    while True:
-        notes = _survey(run, may_go_ahead)
-        run.diagnosis = _diagnose(run, procedures)
-        if run.unanswered and not (run.diagnosis.verdict is Verdict.LOST and run.acts):
-            may_go_ahead = False
-            continue
-        run.surveyed_at = time.monotonic()
-        if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
-            break
-        time.sleep(0.5)
-    misplaced = _check_reports(run)
-    # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
-    may_lock = run.lock is not None and not run.holders() and not misplaced
-    if run.mode == "recovery" and may_lock and run.acts and [one for one in procedures if one.try_out()]:
-        run.diagnosis = _diagnose(run, procedures)
-    users = read_users(run.diagnosis.snapshot) if run.diagnosis.snapshot else None
-    login = LoginCheck(run.inventory.etcd.auth, run.remotes, run.reached, run.diagnosis, users)
-    run.auth_enabled, problems = login.run()
-    run.diagnosis = run.diagnosis.refused(problems, first=True)
+    notes = _survey_until_settled(run, breaking, may_go_ahead)
+    verdict = give_verdict(run) if _try_out(run) else run.current_diagnosis
     for platform in run.platforms:
         if (state := platform.read_local(run)) is not None:
-            run.local_state[platform.name] = state
-        run.diagnosis = platform.amend_diagnosis(run, run.diagnosis)
-    run.diagnosis = _conclude(run, procedures)
-    run.diagnosis = _refuse_unknown_repairs(run)
-    run.diagnosis = run.diagnosis.refused(misplaced, first=True)
-    run.diagnosis = _add_outlook(run, problems)
-    run.diagnosis = replace(run.diagnosis, proof=(*run.diagnosis.proof, *notes))
-    if run.mode == "checks":
-        run.diagnosis = replace(run.diagnosis, repairable=repairable_faults(run))
+            run.local_state.put(state)
+    run.adopt(decide(run, verdict, notes))
     if run.mode == "plan":
         run.make_model()
 
 
-def _check_reports(run: Run) -> list[Problem]:
-    local = (facts for name, facts in run.reached.items() if run.inventory.host(name).is_local)
-    return [problem for facts in local for problem in check_reports_location(facts, run.folder)]
+def _survey_until_settled(run: Run, breaking: str, may_go_ahead: bool) -> tuple[str, ...]:
+    """Return the notes of the last survey. The run gets each survey's verdict, to report if it ends before the decision."""
+    began = time.monotonic()
+    while True:
+        notes = _survey(run, may_go_ahead)
+        run.adopt(give_verdict(run))
+        if run.unanswered and not (run.current_diagnosis.verdict is Verdict.LOST and run.acts):
+            may_go_ahead = False
+            continue
+        run.surveyed_at = time.monotonic()
+        if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
+            return notes
+        time.sleep(0.5)
+
+
+def _try_out(run: Run) -> bool:
+    """Let the procedures work on copies, and return whether the verdict is out of date."""
+    # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
+    may_lock = run.lock is not None and not run.holders() and not check_reports(run)
+    return run.mode == "recovery" and may_lock and run.acts and any(one.try_out() for one in Procedures(run).all)
 
 
 def _can_go_ahead(run: Run) -> bool:
@@ -96,7 +81,7 @@ def _can_go_ahead(run: Run) -> bool:
     resumed recovery.
     """
     is_new = not any(facts.marker for facts in run.reached.values())
-    is_reversible = run.mode == "recovery" and is_new and not run.inventory.steps and not is_restoring(run)
+    is_reversible = run.mode == "recovery" and is_new and not run.inventory.steps and not run.is_restoring
     return is_reversible and all(name in run.survey and run.inventory.host(name).lost for name in run.unanswered)
 
 
@@ -120,7 +105,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
             blank[error.host] = error
             run.surveyor = replace(run.surveyor, lost=run.surveyor.lost | {error.host})
     run.adopt_recovery()
-    restores, aborts = is_restoring(run), run.mode == "abort"
+    restores, aborts = run.is_restoring, run.mode == "abort"
     names_member = not set(run.request.decisions.lost) <= set(run.survey)
     used = Decisions.parse(read_earlier_flags(run.folder, run.inventory.host_names) if names_member else ())
     recalled = recall_decisions(
@@ -141,54 +126,9 @@ def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> Reprovision
     first, hosts = errors[0], [error.host for error in errors]
     advice = lines(*(procedure.advise_unconfigured(hosts) for procedure in Procedures(run).all))
     if run.reached or not advice:  # otherwise, declaring these hosts lost would leave none
-        outlook = look_ahead(run, problems, partial(_find_problems, run))
+        outlook = look_ahead(run, problems, find_problems)
         advice = lines(first.advice, advice, *map(str, (*problems[1:], *outlook.later)), outlook.advice(run.mode))
     return ReprovisionedError(first.host, expected=first.expected, found=first.found, advice=advice)
-
-
-def _add_outlook(run: Run, login_problems: Sequence[Problem]) -> Diagnosis:
-    """Add to a refusal the problems that would follow its decisions, and the command that continues."""
-    found = run.current_diagnosis
-    outlook = look_ahead(run, (found.rollback or found).problems, lambda: (*login_problems, *_find_problems(run)))
-    if not (advice := outlook.advice(run.mode)):
-        return found
-    if plan := found.rollback:
-        return found if outlook.remaining else replace(found, rollback=replace(plan, continuation=advice))
-    found = found.refused(outlook.later)
-    return replace(found, advice=(*found.advice, advice))
-
-
-def _find_problems(run: Run) -> Sequence[Problem]:
-    """Diagnose the present survey again, and return why the run would refuse."""
-    procedures = Procedures(run).all
-    run.diagnosis = _diagnose(run, procedures)
-    run.diagnosis = _conclude(run, procedures)
-    return (run.diagnosis.rollback or run.diagnosis).problems
-
-
-def _conclude(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
-    for procedure in procedures:
-        run.diagnosis = procedure.conclude(run.current_diagnosis)
-    return add_patroni(run)
-
-
-def _diagnose(run: Run, procedures: Sequence[Procedure]) -> Diagnosis:
-    run.adopt_recovery()
-    forget_salvage(run)
-    found = diagnose(run.inventory, run.survey, means=means_of(run))
-    for procedure in procedures:
-        found = procedure.diagnose(found)
-    run.adopt_recovery()  # a new restore has dropped the markers of the recovery that it supersedes
-    return add_client_hosts(run.inventory, run.survey, run.client_hosts, found)
-
-
-def _refuse_unknown_repairs(run: Run) -> Diagnosis:
-    """Let an unknown repair replace all other problems, because their remedies ignore what it has changed."""
-    found, problems = run.current_diagnosis, tuple(unknown_repairs(run))
-    if not problems:
-        return found
-    rollback = found.rollback and replace(found.rollback, problems=problems)
-    return replace(found, problems=(), advice=(), rollback=rollback).refused(problems)
 
 
 def _seconds_to_wait(run: Run, breaking: str) -> float:

@@ -42,22 +42,18 @@ class Outlook:
         return lines(f"If you agree with {which}, {first}run:", command(line))
 
 
-def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[], Sequence[Problem]]) -> Outlook:
-    """Return the outlook of a run with these problems. `find_problems` diagnoses it, and the run is restored afterwards."""
-    saved = run.inventory, run.is_salvaging, run.surveyor, run.survey, run.diagnosis, run.recovery
+def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[Run], Sequence[Problem]]) -> Outlook:
+    """Return the outlook of a run with these problems. `find_problems` is asked about that run with other requests."""
     given, asked, later = run.inventory.decisions, UNDECIDED, list[Problem]()
     tried, known = {given}, {(problem.code, problem.host) for problem in problems}
-    try:
-        while (assumed := given | (wanted := _add_decisions(asked, problems))) not in tried:
-            tried.add(assumed)
-            run.decide(assumed)
-            if all(host.lost or host.replace for host in run.inventory.etcd.hosts):  # no command accepts that
-                break
-            asked, problems = wanted, find_problems()
-            later += [_as_later(problem, asked) for problem in problems if (problem.code, problem.host) not in known]
-            known |= {(problem.code, problem.host) for problem in problems}
-    finally:
-        run.inventory, run.is_salvaging, run.surveyor, run.survey, run.diagnosis, run.recovery = saved
+    while (assumed := given | (wanted := _add_decisions(asked, problems))) not in tried:
+        tried.add(assumed)
+        other = run.with_request(replace(run.request, decisions=assumed))
+        if all(host.lost or host.replace for host in other.inventory.etcd.hosts):  # no command accepts that
+            break
+        asked, problems = wanted, find_problems(other)
+        later += [_as_later(problem, asked) for problem in problems if (problem.code, problem.host) not in known]
+        known |= {(problem.code, problem.host) for problem in problems}
     return Outlook(asked, tuple(later), tuple(problems))
 
 

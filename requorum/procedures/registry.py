@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from requorum import __version__, invocation
 from requorum.diagnosis.assessment.means import Means
+from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.run import Run
+from requorum.platforms.patroni.fixture import add_patroni
 from requorum.problems import Problem
 from requorum.procedures.abort.procedure import AbortProcedure
 from requorum.procedures.base import Procedure
@@ -31,6 +34,9 @@ REPAIRS: list[type[Repair]] = [
     StartRepair,
 ]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
+
+FOLLOW_UPS: list[Callable[[Run], Diagnosis]] = [add_patroni]
+"""Each adds the plan of work that accompanies a procedure, after all procedures have concluded."""
 
 
 class Procedures:

@@ -19,7 +19,6 @@ from requorum.engine.roles import CONTROL_NODE, LocalRole, Roles, role
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item, Procedure
-from requorum.procedures.restore.salvage.procedure import is_restoring
 
 REPAIR_ROLE = "repair "
 """In plan.json, the hosts of a repair have this role, followed by its name."""
@@ -111,7 +110,7 @@ class Repair(Procedure):
     def may_begin(self) -> bool:
         """The runbook has the repair's steps, and the run is neither an abort nor a restore."""
         run = self.run
-        is_restore = is_restoring(run) or any(marker.restore for marker in run.own_markers)
+        is_restore = run.is_restoring or any(marker.restore for marker in run.own_markers)
         return self.is_available() and run.mode != "abort" and not is_restore
 
     def _recorded(self) -> list[RepairWork]:

@@ -113,7 +113,7 @@ def never_connect(remote):
 
 
 Run.inspect_hosts = lambda run: setattr(run, "survey", builders.survey(*map(fake_host, range(3))))
-inspection.add_patroni = lambda run: run.diagnosis
+registry.FOLLOW_UPS.remove(registry.add_patroni)
 Run.lock_hosts = lambda run, reached: None
 LoginCheck.run = lambda check: (False, [])
 Remote._connected, Remote.run = never_connect, lambda remote, script, **options: Result(script, 0, "", "", 0)

@@ -168,7 +168,7 @@ def test_one_refusal_has_every_decision_and_its_command_continues(cluster: FakeC
 def test_manual_steps_are_withheld_until_the_decision_is_made(cluster: FakeCluster) -> None:
     run = cluster.examine(leaderless(0), unreachable(1), unreachable(2))
     manual = Problem("members-stopped", "", "They are fenced.", "systemctl start etcd")
-    outlook = look_ahead(run, run.current_diagnosis.problems, lambda: [manual])
+    outlook = look_ahead(run, run.current_diagnosis.problems, lambda other: [manual])
     (later,) = outlook.later
     assert manual.remedy not in later.remedy
     assert outlook.advice("plan").startswith("If you agree with these decisions, run:")

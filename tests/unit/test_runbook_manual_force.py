@@ -9,9 +9,8 @@ import pytest
 
 from requorum.engine.run import Run
 from requorum.plugin.steps.step import ATTRIBUTE
-from requorum.procedures import inspection
+from requorum.procedures.decision import give_verdict
 from requorum.procedures.manual_force import ManualForceRepair
-from requorum.procedures.registry import Procedures
 from runbook import test_manual_attempts as steps
 from runbook import test_stopped_members
 from tests.unit.builders import emptied, healthy, inventory, members, names, stopped, survey
@@ -45,7 +44,7 @@ def test_the_edit_waits_for_the_stopped_members_if_the_quorum_needs_the_pod(
     hosts = [healthy(n, members(*range(size))) if n < serving else stopped(n) for n in range(size)]
     hosts[flagged] = replace(hosts[flagged], unit=replace(hosts[flagged].unit, forces=("/etc/etcd.yaml",)))
     run = Run("plan", inventory(size), Path("unused"), "r1", "ada@desk", 1, (), survey(*hosts))
-    run.diagnosis = inspection._diagnose(run, Procedures(run).all)
+    run.adopt(give_verdict(run))
     assert run.acts, run.diagnosis.problems
     assert EARLY.number < START.number < LATE.number
     assert (run.hosts(EARLY.on), run.hosts(LATE.on)) == (((), names(flagged)) if is_late else (names(flagged), ()))
@@ -68,7 +67,7 @@ def test_the_edit_waits_for_the_joins_or_announces_a_pause(
     hosts = [healthy(n, members(*range(voters))) if n < serving else emptied(n) for n in range(size)]
     hosts[0] = replace(hosts[0], unit=replace(hosts[0].unit, forces=("/etc/etcd.yaml",)))
     run = Run("plan", inventory(size), Path("unused"), "r1", "ada@desk", 1, (), survey(*hosts))
-    run.diagnosis = inspection._diagnose(run, Procedures(run).all)
+    run.adopt(give_verdict(run))
     assert run.acts, run.diagnosis.problems
     assert (run.hosts(EARLY.on), run.hosts(steps.unforced_last)) == (((), names(0)) if waits else (names(0), ()))
     assert ("Writes will pause" in ManualForceRepair(run).describe()) is pauses

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
 from requorum.diagnosis import addresses
 from requorum.diagnosis.assessment.histories import History
@@ -32,6 +33,7 @@ from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.preflight.stopped import START
+from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import loss_with_quorum
 from requorum.diagnosis.verdict.lineage import removed_by
@@ -61,6 +63,8 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.restore.rules import Decision, decide_restore
+
+Plan = TypeVar("Plan")
 
 
 @dataclass(frozen=True)
@@ -107,18 +111,12 @@ class Diagnosis:
     """The members that were added, have never started and have no host. They are dropped, and are not missing."""
     is_survivor_exposed: bool = False
     """The survivor is running, and the leader of another history can send it entries."""
-    restore: Restore | None = None
-    """Under RESTORE, the restore to carry out."""
     bump: Bump | None = None
     """Whether the revision is bumped; None unless the run restores a snapshot or forces a member."""
     bump_record: DatabaseBump | Restore | None = None
     """The value of `Marker.any_bump`."""
     patroni: tuple[PatroniCluster, ...] = ()
     """The Patroni clusters whose outdated keys this run removes."""
-    is_already_restored: bool = False
-    """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
-    snapshot: Snapshot | None = None
-    """What `--restore` names; None without that option, or if it is unusable."""
     rollback: RollbackPlan | None = None
     """What an abort will do; None in any other run."""
     repairs: tuple[RepairWork, ...] = ()
@@ -129,6 +127,27 @@ class Diagnosis:
     """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
     ahead: tuple[str, ...] = ()
     """Those of `others` that have committed more than any member of a restarted cluster has."""
+    plans: tuple[object, ...] = ()
+    """What the procedures have found and decided: at most one value of each type. See `plan`."""
+
+    def plan(self, kind: type[Plan]) -> Plan:
+        """Return the plan of this type, or an empty one. A plan is a dataclass whose fields all have defaults."""
+        return next((one for one in self.plans if isinstance(one, kind)), None) or kind()
+
+    def has_plan(self, kind: type) -> bool:
+        return any(isinstance(one, kind) for one in self.plans)
+
+    def with_plan(self, plan: object) -> Diagnosis:
+        """Return this diagnosis with a plan, which replaces any other of its type."""
+        return replace(self, plans=(*(one for one in self.plans if type(one) is not type(plan)), plan))
+
+    @property
+    def restore(self) -> Restore | None:
+        return self.plan(RestorePlan).restore
+
+    @property
+    def snapshot(self) -> Snapshot | None:
+        return self.plan(RestorePlan).snapshot
 
     def having(self, standing: Standing) -> tuple[Assessment, ...]:
         """Return the assessments with this standing."""
@@ -209,7 +228,8 @@ def diagnose(
     if decision.restore is not None:
         return _roles_in_restore(hosts, decision)
     found = _diagnose_without_snapshot(hosts)
-    return replace(found, proof=(*decision.proof, *found.proof), is_already_restored=decision.is_already_restored)
+    found = replace(found, proof=(*decision.proof, *found.proof))
+    return found.with_plan(RestorePlan(is_already_restored=True)) if decision.is_already_restored else found
 
 
 def _with_means(survey: Survey, means: Means) -> Survey:
@@ -540,7 +560,7 @@ def _roles_in_restore(hosts: Hosts, decision: Decision) -> Diagnosis:
         others=_in_order(inventory, {facts.name for facts in hosts.reached} - set(decision.started)),
         missing=_in_order(inventory, set(inventory.host_names) - set(decision.members)),
         down=not hosts.healthy,
-        restore=decision.restore,
+        plans=(RestorePlan(decision.restore),),
     )
 
 

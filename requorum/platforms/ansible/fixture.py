@@ -21,9 +21,6 @@ from requorum.problems import Problem
 from requorum.procedures.certificates import orders as certificates
 from requorum.remote import UnexpectedOutputError
 
-STATE_KEY = "ansible"
-"""The key of the surveyed file in `Run.local_state`."""
-
 _WRONG_CA = (
     "openshift-ansible expects the CA (/etc/etcd/ca) on the first host of the group. "
     "A scale-up would silently sign with another CA, which no member trusts."
@@ -32,8 +29,7 @@ _WRONG_CA = (
 
 def surveyed_file(run: Run) -> AnsibleFile | None:
     """Return the Ansible inventory as the survey read it; None if Requorum's inventory refers to none."""
-    file = run.local_state.get(STATE_KEY)
-    return file if isinstance(file, AnsibleFile) else None
+    return run.local_state.get(AnsibleFile)
 
 
 class AnsibleGroup:

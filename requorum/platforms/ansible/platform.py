@@ -11,7 +11,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.run import Run
 from requorum.platforms.ansible import edits
 from requorum.platforms.ansible.facts import AnsibleFile
-from requorum.platforms.ansible.fixture import STATE_KEY, AnsibleGroup, surveyed_file
+from requorum.platforms.ansible.fixture import AnsibleGroup, surveyed_file
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.reader import read
 from requorum.problems import Problem
@@ -20,7 +20,7 @@ from requorum.problems import Problem
 class AnsiblePlatform(Platform[Run]):
     """A file on the control node. It has no state on the hosts and nothing to restart."""
 
-    name: ClassVar[str] = STATE_KEY
+    name: ClassVar[str] = "ansible"
 
     def read_local(self, run: Run) -> AnsibleFile | None:
         """Read the file that `ansible_inventory` refers to, if it is set."""

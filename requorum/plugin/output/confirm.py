@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from typing import cast
 
 import pytest
 
@@ -22,10 +21,12 @@ from requorum.procedures.base import Item
 from requorum.procedures.consequences import NOT_BINDING
 from requorum.procedures.registry import Procedures
 
-SITE_STEPS = "site steps"
-"""Their key in `Run.local_state`. The confirmation lists them before pytest collects them."""
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
+
+
+class SiteSteps(list[Step]):
+    """The site's steps, in `Run.local_state`. The confirmation lists them before pytest collects them."""
 
 
 class NotConfirmedError(Exception):
@@ -67,7 +68,7 @@ def _binding_consequences(run: Run) -> list[Item]:
 def _items(run: Run) -> Iterator[Item]:
     """Yield what the procedures, the platforms and the site steps will do, and what can be undone."""
     procedures = Procedures(run)
-    defined = sorted(cast("list[Step]", run.local_state.get(SITE_STEPS, [])), key=lambda step: step.number)
+    defined = sorted(run.local_state.get(SiteSteps) or (), key=lambda step: step.number)
     steps = [step for step in defined if procedures.leading.selects(step.when) and (not step.on or run.hosts(step.on))]
     for procedure in procedures.active:
         yield from procedure.consequences()

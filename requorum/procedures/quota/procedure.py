@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import cast
 
 from requorum.audit.text import size as readable
 from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
@@ -31,6 +30,10 @@ from requorum.remote import RemoteError
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
+
+
+class _Usages(dict[str, Usage]):
+    """The measurements of a run, by host."""
 
 
 class FreeSpace(Repair):
@@ -112,10 +115,10 @@ class FreeSpace(Repair):
 
     def _usage(self, source: HostFacts) -> Usage:
         """Measure once per run, because it reads every key. The data cannot grow while the cluster refuses writes."""
-        state, key = self.run.local_state, f"usage of {source.name}"
-        if key not in state:
-            state[key] = measure_usage(self.run.remotes[source.name], source)
-        return cast(Usage, state[key])
+        usages = self.run.resource(_Usages, lambda _: _Usages())
+        if source.name not in usages:
+            usages[source.name] = measure_usage(self.run.remotes[source.name], source)
+        return usages[source.name]
 
     @classmethod
     def select(cls, roles: Roles | Run) -> list[str]:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
-from requorum.diagnosis.restores import without_markers
+from requorum.diagnosis.restores import RestorePlan, without_markers
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import own_id
+from requorum.diagnosis.verdict.unreachable import reached_hosts
 from requorum.diagnosis.wording import lines
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import has_restore_started
@@ -37,8 +38,6 @@ from requorum.rescued import UNCERTAIN_KEYS
 if TYPE_CHECKING:
     from requorum.procedures.restore.salvage.replayer import Replayer
 
-_SOURCE = "restore"
-_REPLAYER = "to-revision"
 RESTORED = "restored"
 """The role of a restored host in plan.json."""
 
@@ -51,7 +50,7 @@ class RestoreProcedure(Procedure):
 
     @property
     def _source(self) -> SnapshotSource | None:
-        return cast("SnapshotSource | None", self.run.resources.get(_SOURCE))
+        return self.run.resources.get(SnapshotSource)
 
     @property
     def _restore(self) -> Restore | None:
@@ -69,12 +68,8 @@ class RestoreProcedure(Procedure):
         """Start reading the snapshot. It is read only once."""
         run = self.run
         if run.request.restore and self._source is None:
-            run.resources[_SOURCE] = SnapshotSource(
-                run.request.restore,
-                run.inventory.cluster,
-                run.remotes,
-                identities=run.inventory.backup.identities,
-            )
+            cluster, identities = run.inventory.cluster, run.inventory.backup.identities
+            run.resources.put(SnapshotSource(run.request.restore, cluster, run.remotes, identities=identities))
 
     def advise_unconfigured(self, hosts: Collection[str]) -> str:
         """Return how to take the files from the given backup. If none is given and no member is left, list the backups."""
@@ -96,12 +91,12 @@ class RestoreProcedure(Procedure):
             describe_found(backups, ()) if backups else "",
         )
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
-        """Give the verdict again if there is a snapshot."""
+    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
+        """Give the verdict for the snapshot, if there is one."""
         snapshot, problems = self._source.result() if self._source else (None, ())
         if problems and problems[0].code == "snapshot-unreadable":
             snapshot = self._fetch_upload()
-        return self._judge(snapshot) if snapshot else found.refused(problems, first=True)
+        return self._compare(snapshot) if snapshot else ordinary().refused(problems, first=True)
 
     @property
     def _replayer(self) -> Replayer:
@@ -109,7 +104,7 @@ class RestoreProcedure(Procedure):
             Replayer,  # an ordinary run must not pay for this import
         )
 
-        return cast("Replayer", self.run.resources.setdefault(_REPLAYER, Replayer(self.run)))
+        return self.run.resource(Replayer, Replayer)
 
     def _fetch_upload(self) -> Snapshot | None:
         """Return the hosts' copy if the unfinished restore is of the given URL, so that resuming does not need S3."""
@@ -136,18 +131,18 @@ class RestoreProcedure(Procedure):
         advice = self.advise_unconfigured(hosts)
         return [Problem("ca-unavailable", "", "No host has etcd's certificates or its CA.", advice)] if advice else []
 
-    def _judge(self, snapshot: Snapshot) -> Diagnosis:
+    def _compare(self, snapshot: Snapshot) -> Diagnosis:
         """Compare the hosts with the snapshot, and return the diagnosis with that knowledge."""
-        run = self.run
-        run.survey = compare_hosts(run.surveyor, run.survey, snapshot)
-        found = replace(diagnose(run.inventory, run.survey, snapshot), snapshot=snapshot)
-        restore = found.restore
-        if restore is None or restore.token:
-            return found
-        run.survey = without_markers(run.survey)
-        found = found.refused(self._check_certificates_left())
-        found = found.refused(check_versions(snapshot, [f for f in run.reached.values() if f.name in found.members]))
-        return found.refused(bump_for_restore(run.inventory, list(run.reached.values()), restore, snapshot).problems)
+        inventory, survey = self.run.inventory, compare_hosts(self.run.surveyor, self.run.survey, snapshot)
+        found = diagnose(inventory, survey, snapshot)
+        plan = replace(found.plan(RestorePlan), snapshot=snapshot, survey=survey)
+        if plan.restore is None or plan.restore.token:
+            return found.with_plan(plan)
+        survey = without_markers(survey)
+        hosts = list(reached_hosts(survey))
+        found = found.with_plan(replace(plan, survey=survey)).refused(self._check_certificates_left())
+        found = found.refused(check_versions(snapshot, [facts for facts in hosts if facts.name in found.members]))
+        return found.refused(bump_for_restore(inventory, hosts, plan.restore, snapshot).problems)
 
     def conclude(self, found: Diagnosis) -> Diagnosis:
         """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
@@ -160,7 +155,7 @@ class RestoreProcedure(Procedure):
         bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, found.snapshot)
         if not run.own_markers:
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
-        return replace(found, restore=restore, bump=bump)
+        return replace(found, bump=bump).with_plan(replace(found.plan(RestorePlan), restore=restore))
 
     def _with_alternative(self, found: Diagnosis) -> Diagnosis:
         """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
@@ -228,7 +223,7 @@ class RestoreProcedure(Procedure):
 
     def remarks(self) -> Iterator[str]:
         """Yield why --restore has no effect, if the cluster already comes from its snapshot."""
-        if self.run.current_diagnosis.is_already_restored:
+        if self.run.current_diagnosis.plan(RestorePlan).is_already_restored:
             yield "The cluster was already restored from this snapshot, so it is not restored again."
 
     def consequences(self) -> Iterator[Item]:

@@ -8,10 +8,10 @@ from __future__ import annotations
 import os
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from requorum import invocation, progress
 from requorum.audit.journal.records import Noted, RepairFound
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from requorum.procedures.undelete.old_keys import Keys, OldKeys
 
 KEY_LIST = "undelete-keys.txt"
-_WORK, _WRITE_STEP, _MISSING = "undelete work", "test_undelete_keys", "missing"
+_WRITE_STEP, _MISSING = "test_undelete_keys", "missing"
 _SHOWN = 3
 _WATCH_SECONDS, _COLLECTOR_SECONDS, _ELECTION_SECONDS = 2, 10, 20
 """How long clients get to delete a key again: any client, a garbage collector, and further for one that has to be elected."""
@@ -68,11 +68,11 @@ _WARNINGS = {
     ENDING: "Kubernetes is still deleting these objects: {keys}. Repeat the command once they are gone.",
 }
 _NAME = "undelete"
-"""The name of the repair, and the key of its source in a run's resources."""
+"""The name of the repair."""
 
 
 @dataclass
-class _Work:
+class UndeletePlan:
     """What the diagnosis has found. The workers receive it."""
 
     source: str = ""
@@ -96,12 +96,14 @@ class Undelete(Procedure):
         return self.run.request.undelete or UndeleteRequest()
 
     @property
-    def _work(self) -> _Work:
-        return cast(_Work, self.run.local_state.get(_WORK) or _Work())
+    def _work(self) -> UndeletePlan:
+        return self.run.current_diagnosis.plan(UndeletePlan)
 
     @property
     def _old_keys(self) -> OldKeys:
-        return cast("OldKeys", self.run.resources[_NAME])
+        from requorum.procedures.undelete.old_keys import OldKeys  # an ordinary run must not pay for this import
+
+        return self.run.resource(OldKeys, lambda run: OldKeys(run, self._request))
 
     def applies(self) -> bool:
         """Return whether the operator has asked for it."""
@@ -109,14 +111,11 @@ class Undelete(Procedure):
 
     def prepare(self) -> None:
         """Start reading the backup, if one is given."""
-        from requorum.procedures.undelete.old_keys import OldKeys  # an ordinary run must not pay for this import
+        _ = self._old_keys
 
-        if _NAME not in self.run.resources:
-            self.run.resources[_NAME] = OldKeys(self.run, self._request)
-
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
-        """Find the missing keys. Whatever else the cluster needs is left to another run."""
-        self.run.local_state[_WORK] = work = _Work()
+    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
+        """Find the member that takes the writes. Whatever else the cluster needs is left to another run."""
+        found = ordinary()
         if reason := self._why_not_writable(found):
             remedy = (
                 f"Recover the cluster, and then repeat this command:\n  {invocation.command('recovery', restore='')}"
@@ -126,8 +125,16 @@ class Undelete(Procedure):
             denials = [one for one in found.problems if "auth" in one.code.split("-")]  # The cluster may be healthy.
             return refusal.refused(denials or [problem])
         members = tuple(name for name in found.members if self.run.reached[name].api.is_healthy)
-        facts = self.run.reached[members[0]]  # not the leader, so that an election does not void an approved plan
-        found = Diagnosis(Verdict.UNDELETE, found.proof[:1], survivor=facts.name, members=members)
+        # The first member takes the writes. If the leader did, an election would void an approved plan.
+        return Diagnosis(
+            Verdict.UNDELETE, found.proof[:1], survivor=members[0], members=members, plans=(UndeletePlan(),)
+        )
+
+    def diagnose(self, found: Diagnosis) -> Diagnosis:
+        """Fill the plan with the missing keys."""
+        if found.verdict is not Verdict.UNDELETE:
+            return found
+        work, facts, members = self._work, self.run.reached[found.survivor], found.members
         try:
             old = self._old_keys.read(facts)
         except SnapshotError as error:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from requorum import bundle
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.restores import RestoredCluster, find_restored_cluster
+from requorum.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.members import classify
-from requorum.engine.run import Run
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
 from requorum.problems import Problem
 from requorum.procedures.base import Item
@@ -27,17 +26,6 @@ def is_available() -> bool:
     return (bundle.ROOT / "runbook" / STEPS_FILE).is_file()
 
 
-def is_restoring(run: Run) -> bool:
-    """Return whether a run is to begin or continue a restore of any kind, even if it is refused."""
-    is_resumed = any(marker.restore and marker.restore.replayed for marker in run.own_markers)
-    return is_resumed or bool(run.request.restore or run.request.to_revision or run.is_salvaging)
-
-
-def forget_salvage(run: Run) -> None:
-    """Let the next diagnosis begin as an ordinary one, even if the last one has turned into a salvage."""
-    run.is_salvaging = False
-
-
 class SalvageProcedure(RestoreProcedure):
     """Extends the restore with snapshots that come from a replay. A plain `--restore` only gains a notice."""
 
@@ -47,48 +35,55 @@ class SalvageProcedure(RestoreProcedure):
 
     @property
     def _is_replaying(self) -> bool:
-        return bool(self.run.request.to_revision or self.run.is_salvaging)
+        return bool(self.run.request.to_revision) or self.run.current_diagnosis.plan(RestorePlan).is_salvage
 
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
+    def judge(self, ordinary: Callable[[], Diagnosis]) -> Diagnosis:
         """Resume or begin a replay, if one is asked for or nothing else can help."""
         run, reached = self.run, list(self.run.reached.values())
         given, problems = self._source.result() if self._source else (None, ())
         if problems or run.mode == "abort" or not is_available():
-            return super().diagnose(found)
+            return super().judge(ordinary)
         revision, unfinished = run.request.to_revision, rules.find_resumable(reached)
         if given and not revision:
-            return self._with_later_writes(super().diagnose(found)) if unfinished is None else super().diagnose(found)
+            found = super().judge(ordinary)
+            return found if unfinished else self._with_later_writes(found)
         asked = Replayed(revision, run.request.restore, given.sha256 if given else "")
         if unfinished and run.mode != "checks" and (revision or unfinished.restore.replayed):
             resumed = self._resume(unfinished, asked)
             if resumed is not None:
                 return resumed
         if revision:
-            return self._repeat(asked) or self._begin(found, asked, given)
+            return self._repeat(asked) or self._begin(ordinary, asked, given)
+        found = ordinary()
         if not unfinished and run.mode != "checks" and salvage.is_chosen(found, run.inventory):
-            return self._begin(found, asked, None)
+            return self._begin(ordinary, asked, None)
         if unfinished or not salvage.needs_salvage(found, reached):
             return found
         is_automatic = not salvage.may_have_data_elsewhere(run.inventory, reached)
         if run.mode == "checks" or not is_automatic:
             return salvage.with_offer(found, salvage.describe_offer(is_automatic=is_automatic))
-        return self._begin(found, asked, None)
+        return self._begin(ordinary, asked, None)
 
-    def _begin(self, found: Diagnosis, asked: Replayed, given: Snapshot | None) -> Diagnosis:
-        run, apart = self.run, () if asked.to_revision else found.other_cluster
+    def _begin(self, ordinary: Callable[[], Diagnosis], asked: Replayed, given: Snapshot | None) -> Diagnosis:
+        run, apart = self.run, () if asked.to_revision else ordinary().other_cluster
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
-        if problems and not asked.to_revision and not salvage.is_chosen(found, run.inventory):
+        if problems and not asked.to_revision and not salvage.is_chosen(ordinary(), run.inventory):
             named = {problem.host for problem in problems if problem.host}
-            others = (problem for problem in found.problems if problem.host not in named)
+            others = (problem for problem in ordinary().problems if problem.host not in named)
             return salvage.with_offer(_refusal(*problems, *others), salvage.ONCE_RESOLVED)
         try:
-            found = _refusal(*problems) if problems else self._judge(self._replayer.choose(asked, given, apart))
+            found = (
+                _refusal(*problems)
+                if problems
+                else self._compare(self._replayer.choose(asked, given, apart, run.inventory))
+            )
         except SnapshotError as error:
             if not asked.to_revision:  # The list of snapshots is then the next step.
                 has_advice = error.problem.code != "nothing-to-replay"
-                return found.refused([error.problem if has_advice else replace(error.problem, remedy="")], first=True)
+                problem = error.problem if has_advice else replace(error.problem, remedy="")
+                return ordinary().refused([problem], first=True)
             found = _refusal(error.problem)
-        run.is_salvaging = True
+        found = found.with_plan(replace(found.plan(RestorePlan), is_salvage=True))
         loss = found.possible_loss
         return replace(found, possible_loss=loss and replace(loss, left_out=tuple(apart)))
 
@@ -100,7 +95,7 @@ class SalvageProcedure(RestoreProcedure):
         if unfinished.needs_recovery:
             return self._as_done(unfinished) if asked.to_revision else None
         if snapshot := self._replayer.fetch(restore):
-            return self._judge(snapshot)
+            return self._compare(snapshot)
         if unfinished.is_serving:
             return diagnose(run.inventory, run.survey)
         return _refusal(rules.missing_result_problem(unfinished, run.inventory.backup.directory))
@@ -119,10 +114,11 @@ class SalvageProcedure(RestoreProcedure):
         return diagnose(self.run.inventory, self.run.survey, recorded)
 
     def _with_later_writes(self, found: Diagnosis) -> Diagnosis:
-        snapshot = found.snapshot
+        plan = found.plan(RestorePlan)
         has_wal = any(map(salvage.has_member_files, self.run.reached.values()))
-        if snapshot and has_wal and not found.is_already_restored:
-            return replace(found, snapshot=replace(snapshot, later_wal=self._replayer.find_later_writes(snapshot)))
+        if plan.snapshot and has_wal and not plan.is_already_restored:
+            snapshot = replace(plan.snapshot, later_wal=self._replayer.find_later_writes(plan.snapshot))
+            return found.with_plan(replace(plan, snapshot=snapshot))
         return found
 
     def try_out(self) -> bool:
@@ -163,9 +159,11 @@ class SalvageProcedure(RestoreProcedure):
         """Yield why the options have no effect, if the cluster already comes from them."""
         if not self._is_replaying:
             yield from super().remarks()
-        elif self.run.current_diagnosis.is_already_restored and self.run.request.to_revision == RESCUE:
+        elif (
+            self.run.current_diagnosis.plan(RestorePlan).is_already_restored and self.run.request.to_revision == RESCUE
+        ):
             yield salvage.ALREADY_RESCUED
-        elif self.run.current_diagnosis.is_already_restored:
+        elif self.run.current_diagnosis.plan(RestorePlan).is_already_restored:
             present = find_restored_cluster(list(self.run.reached.values()))
             rebuilt_at = present.restore.revision + present.restore.bump if present else 0
             revisions = [one.api.status.revision for one in present.hosts if one.api.status] if present else []

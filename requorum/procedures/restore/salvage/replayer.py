@@ -17,6 +17,7 @@ from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
+from requorum.inventory import Inventory
 from requorum.procedures.bump.rules import uses_kubernetes
 from requorum.procedures.restore.salvage.hosts import HostProvider
 from requorum.procedures.restore.salvage.sandbox import HostSandbox
@@ -50,16 +51,19 @@ class Replayer:
         """Remove the temporary copies."""
         self._cleanup.close()
 
-    def choose(self, asked: Replayed, given: Snapshot | None, without: Collection[str] = ()) -> Snapshot:
+    def choose(
+        self, asked: Replayed, given: Snapshot | None, without: Collection[str] = (), inventory: Inventory | None = None
+    ) -> Snapshot:
         """Return the snapshot, which is a prediction until `carry_out` has run. Raises SnapshotError.
 
-        The files of the hosts in `without` are not used, because they belong to another history.
+        The files of the hosts in `without` are not used, because they belong to another history. `inventory` has the
+        operator's decisions, if they are not those of the run.
         """
         state = [_state_of(facts) for facts in self._run.reached.values() if facts.name not in without]
         if self._result is None or state != self._state:
             self._reset(state)
             try:
-                sources = self._open_sources(given, without)
+                sources = self._open_sources(given, without, inventory)
                 chosen = sources.rescue() if asked.to_revision == RESCUE else sources.choose(asked.target)
                 self._result = self._adopt(sources, chosen, asked)
             except SnapshotError as error:
@@ -164,10 +168,12 @@ class Replayer:
         self.close()
         self._state, self._result, self._pending = state, None, None
 
-    def _open_sources(self, given: Snapshot | None, without: Collection[str] = ()) -> Sources:
+    def _open_sources(
+        self, given: Snapshot | None, without: Collection[str] = (), inventory: Inventory | None = None
+    ) -> Sources:
         run = self._run
         hosts = [facts for name, facts in run.reached.items() if name not in without]
-        provider = HostProvider(run.inventory, run.remotes, hosts, run.folder.parent, given)
+        provider = HostProvider(inventory or run.inventory, run.remotes, hosts, run.folder.parent, given)
         provider.advice = self._advice
         sources = Sources(provider, given)
         self._cleanup.callback(sources.close)

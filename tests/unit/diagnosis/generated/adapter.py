@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import lru_cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -11,7 +11,7 @@ from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
-from requorum.procedures import inspection
+from requorum.procedures import decision, inspection
 from requorum.procedures.outlook import look_ahead
 from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of
 from tests.unit.diagnosis.generated.model import World
@@ -52,9 +52,9 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
     with TemporaryDirectory() as folder, fake_hosts(world):
         run = Run("recovery", inventory, Path(folder), "r1", "ada@desk", 1, ())
         inspection._survey(run, may_go_ahead=False)
-        problems = inspection._find_problems(run)
-        asked = look_ahead(run, problems, partial(inspection._find_problems, run)).decisions
-        found = run.current_diagnosis
+        found = decision.conclude(run, decision.give_verdict(run))
+        problems = found.problems
+        asked = look_ahead(run, problems, decision.find_problems).decisions
         run.close()
     return Outcome(
         given=given,

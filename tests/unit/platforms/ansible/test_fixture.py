@@ -40,7 +40,7 @@ class Machine:
         run.survey, run.recovery = ONE_LEFT, recovery
         found = diagnose(inventory(), survey(healthy(0), healthy(1), healthy(2)))
         run.diagnosis = replace(found, verdict=verdict, survivor=name(0))
-        run.local_state["ansible"] = read(self.hosts, run.folder.parent)
+        run.local_state.put(read(self.hosts, run.folder.parent))
         self.runs.append(run)
         return run, AnsibleGroup(run)
 

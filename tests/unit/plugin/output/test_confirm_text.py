@@ -84,7 +84,7 @@ def confirmation(folder: Path, *hosts: HostFacts | UnreachableHost, chosen: Inve
     run.survey = survey(*hosts)
     run.diagnosis = diagnose(run.inventory, run.survey)
     if run.inventory.ansible_inventory:
-        run.local_state["ansible"] = read(run.inventory.ansible_inventory, folder)
+        run.local_state.put(read(run.inventory.ansible_inventory, folder))
     return confirmation_text(run)
 
 

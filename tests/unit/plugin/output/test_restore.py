@@ -16,6 +16,7 @@ from requorum.audit import plan_file
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.audit.plan_file import Basis, Plan, stable_text
+from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot
@@ -38,6 +39,10 @@ EMPTIED = (emptied(0), emptied(1), emptied(2))
 HEALTHY = tuple(healthy(n, members(*THREE)) for n in THREE)
 
 
+def with_snapshot(found, snapshot):
+    return found.with_plan(replace(found.plan(RestorePlan), snapshot=snapshot))
+
+
 def restoring(
     folder: Path,
     *hosts: HostFacts | UnreachableHost,
@@ -48,7 +53,7 @@ def restoring(
     run = Run("recovery", chosen or inventory(), folder, run_name, "ada@desk", 1, (), recovery=run_name)
     run.request, snapshot = Request(restore=SNAPSHOT.label), replace(SNAPSHOT, **more)
     run.survey = survey(*(hosts or EMPTIED))
-    found = replace(diagnose(run.inventory, run.survey, snapshot), snapshot=snapshot)
+    found = with_snapshot(diagnose(run.inventory, run.survey, snapshot), snapshot)
     run.diagnosis = RestoreProcedure(run).conclude(found)
     return run
 
@@ -101,7 +106,7 @@ def test_only_another_snapshot_voids_the_confirmation(
     run = restoring(tmp_path, taken_at=time.time())
     later = replace(SNAPSHOT, taken_at=time.time() - 600, sha256=SNAPSHOT.sha256 if is_same else "cd" * 32)
     monkeypatch.setattr(confirm, "FRESH_SECONDS", -1.0)
-    found = replace(run.current_diagnosis, snapshot=later)
+    found = with_snapshot(run.current_diagnosis, later)
     monkeypatch.setattr(inspection, "examine", lambda *_, **__: setattr(run, "diagnosis", found))
     if is_same:
         resurvey_if_stale(run, "")

@@ -21,10 +21,10 @@ from requorum.facts.pki.certificate_requests import CertificateRequests
 from requorum.facts.pki.certificates import Certificates
 from requorum.operations.marker import marker_for
 from requorum.parsing.urls import host_of
-from requorum.procedures import inspection
 from requorum.procedures.certificates import renewal
 from requorum.procedures.certificates.procedure import CertificateRepair
 from requorum.procedures.certificates.renewal import needs_restart
+from requorum.procedures.decision import give_verdict
 from requorum.procedures.registry import Procedures, repairable_faults
 from runbook import test_wrong_certificates as steps
 from tests.unit import builders
@@ -75,7 +75,7 @@ def run_for(*hosts: HostFacts, faulty: dict[int, Certificates], ca: Ca = KEY) ->
         replace(one, conf=conf(n, **CONF), certificates=faulty.get(n, files(valid(n)))) for n, one in enumerate(hosts)
     ]
     run.survey = survey(replace(with_tls[0], ca=ca), *with_tls[1:])
-    run.diagnosis = inspection._diagnose(run, Procedures(run).all)
+    run.adopt(give_verdict(run))
     run.diagnosis = CertificateRepair(run).conclude(run.diagnosis)
     return run
 

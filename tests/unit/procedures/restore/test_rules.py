@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.restores import as_record, record_for
+from requorum.diagnosis.restores import RestorePlan, as_record, record_for
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.etcd.bump import MARGIN
@@ -271,7 +271,11 @@ def test_a_restore_voids_the_markers_of_earlier_recoveries_and_its_own_once_fini
 
 def test_repeating_a_finished_restore_does_nothing() -> None:
     found = verdict(*map(restored, THREE), given=ACCEPTING)
-    assert (found.verdict, found.may_continue, found.is_already_restored) == (Verdict.HEALTHY, True, True)
+    assert (found.verdict, found.may_continue, found.plan(RestorePlan).is_already_restored) == (
+        Verdict.HEALTHY,
+        True,
+        True,
+    )
     assert verdict(*map(restored, THREE), of=OTHER, given=ACCEPTING).verdict is Verdict.RESTORE
     down = restored(0, serving=False), emptied(1), emptied(2)
     assert codes(verdict(*down, given=ACCEPTING)) == ["restore-already-done"]

@@ -1,0 +1,93 @@
+"""Decide what a run does, from its request and its survey.
+
+Invariant: nothing here changes the run or a host. Each procedure is asked about a view of the run, and answers with a
+diagnosis. So the same functions can tell what another request would lead to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+
+from requorum.diagnosis.client_hosts import add_client_hosts
+from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.engine.backups.fetch import check_reports_location
+from requorum.engine.run import Login, Run
+from requorum.engine.survey.authentication import LoginCheck
+from requorum.problems import Problem
+from requorum.procedures.outlook import look_ahead
+from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
+from requorum.procedures.restore.facts import read_users
+
+
+def give_verdict(run: Run) -> Diagnosis:
+    """Return the verdict, the roles and the repairs. This is repeated for each survey until the cluster has settled."""
+    run = run.with_diagnosis(None)
+    procedures = Procedures(run).all
+    ordinary = cache(lambda: diagnose(run.inventory, run.survey, means=means_of(run)))
+    found = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
+    for procedure in procedures:
+        found = procedure.knowing(found).diagnose(found)
+    return add_client_hosts(run.inventory, run.with_diagnosis(found).survey, run.client_hosts, found)
+
+
+def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis:
+    """Return the diagnosis that the run acts on. `verdict` is from `give_verdict`, and `notes` end the evidence."""
+    run = run.with_diagnosis(verdict)
+    auth_enabled, denials = _check_login(run)
+    found = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
+    for platform in run.platforms:
+        found = platform.amend_diagnosis(run.with_diagnosis(found), found)
+    found = conclude(run, found)
+    found = _refuse_unknown_repairs(run, found)
+    found = found.refused(check_reports(run), first=True)
+    found = _add_outlook(run, found, denials)
+    repairable = repairable_faults(run.with_diagnosis(found)) if run.mode == "checks" else ()
+    return replace(found, proof=(*found.proof, *notes), repairable=repairable)
+
+
+def conclude(run: Run, found: Diagnosis) -> Diagnosis:
+    """Return a verdict with each procedure's plan and obstacles."""
+    for procedure in Procedures(run).all:
+        found = procedure.knowing(found).conclude(found)
+    for follow_up in FOLLOW_UPS:
+        found = follow_up(run.with_diagnosis(found))
+    return found
+
+
+def find_problems(run: Run) -> Sequence[Problem]:
+    """Return why a run would refuse to act on its survey."""
+    found = conclude(run, give_verdict(run))
+    return (found.rollback or found).problems
+
+
+def check_reports(run: Run) -> list[Problem]:
+    """Return the problems with the location of the run's directory, if the control node is also an etcd host."""
+    local = (facts for name, facts in run.reached.items() if run.inventory.host(name).is_local)
+    return [problem for facts in local for problem in check_reports_location(facts, run.folder)]
+
+
+def _check_login(run: Run) -> tuple[bool, list[Problem]]:
+    found = run.current_diagnosis
+    users = read_users(found.snapshot) if found.snapshot else None
+    return LoginCheck(run.inventory.etcd.auth, run.remotes, run.reached, found, users).run()
+
+
+def _refuse_unknown_repairs(run: Run, found: Diagnosis) -> Diagnosis:
+    """Let an unknown repair replace all other problems, because their remedies ignore what it has changed."""
+    if not (problems := tuple(unknown_repairs(run))):
+        return found
+    rollback = found.rollback and replace(found.rollback, problems=problems)
+    return replace(found, problems=(), advice=(), rollback=rollback).refused(problems)
+
+
+def _add_outlook(run: Run, found: Diagnosis, denials: Sequence[Problem]) -> Diagnosis:
+    """Add to a refusal the problems that would follow its decisions, and the command that continues."""
+    outlook = look_ahead(run, (found.rollback or found).problems, lambda other: (*denials, *find_problems(other)))
+    if not (advice := outlook.advice(run.mode)):
+        return found
+    if plan := found.rollback:
+        return found if outlook.remaining else replace(found, rollback=replace(plan, continuation=advice))
+    found = found.refused(outlook.later)
+    return replace(found, advice=(*found.advice, advice))
