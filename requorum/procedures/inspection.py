@@ -71,7 +71,10 @@ def _try_out(run: Run) -> bool:
     """Let the procedures work on copies, and return whether the verdict is out of date."""
     # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
     may_lock = run.lock is not None and not run.holders() and not check_reports(run)
-    return run.mode == "recovery" and may_lock and run.acts and any(one.try_out() for one in Procedures(run).all)
+    if run.mode != "recovery" or not may_lock or not run.acts:
+        return False
+    results = [procedure.try_out() for procedure in Procedures(run).all]
+    return any(results)
 
 
 def _can_go_ahead(run: Run) -> bool:
