@@ -12,7 +12,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.comparisons.hashes import COMPACTED, CompactedError
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.joins.join import Learner
-from requorum.engine.run import Login, Run
+from requorum.engine.run import Run
 from requorum.facts.state.api import LIST_COMMAND, STATUS_COMMAND, Api, Hash, Status
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import conf, facts, member, name, node
@@ -231,5 +231,5 @@ def test_a_lasting_difference_after_a_compaction_is_reported() -> None:
 def test_the_leader_promotes_under_authentication(mode: str, has_auth: bool, leader: int, expected: int) -> None:
     """A follower forwards the request without the login, and retries until the client gives up."""
     fixture = cluster(Etcd(0, votes=True, leader=node(leader)), Etcd(1), mode)
-    fixture.run.diagnosis = fixture.run.current_diagnosis.with_plan(Login(has_auth))
+    fixture.run.auth_enabled = has_auth
     assert Learner(fixture, fixture.member(name(1))).find_promoter().name == name(expected)
