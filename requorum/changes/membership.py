@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
-from requorum.facts.network.names import NAMES
+from requorum.facts.shell import NAMES
 from requorum.facts.state.api import Member
 
 

@@ -9,8 +9,7 @@ from requorum.changes.base import Change, quote
 from requorum.changes.service import api_from_data, started
 from requorum.changes.start_log import WATCH_LOG
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.open_files import ONLY_OPEN
-from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
 from requorum.facts.shell import PROBE
 
 EXITED = "requorum: etcd has exited"

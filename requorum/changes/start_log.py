@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from requorum.facts.deployment.runtime import LOG
 from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.state.crash import FATAL
+from requorum.facts.state.service_log import FATAL
 
 FAILURES = 3
 """How often etcd must fail in the same way. A joiner may fail once or twice until every peer knows of it."""

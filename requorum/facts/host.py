@@ -30,7 +30,6 @@ from requorum.facts.pki.certificate_requests import NO_REQUESTS, CertificateRequ
 from requorum.facts.pki.certificates import Certificates
 from requorum.facts.state import api as members
 from requorum.facts.state import v2_api
-from requorum.facts.state.agreement import Agreement
 from requorum.facts.state.api import Api, Member
 from requorum.facts.state.v2_api import NOT_QUERIED, V2
 from requorum.remote import lock as hostlock
@@ -63,6 +62,18 @@ class UnreachableHost:
     def responder(self) -> str:
         """What responded, as a phrase that follows the host's name."""
         return "is behind a jump host that responds" if self.jump else "responds"
+
+
+@dataclass(frozen=True, slots=True)
+class Agreement:
+    """A group of healthy members that have the same data."""
+
+    hosts: tuple[str, ...]
+    revision: int
+    ahead_of: frozenset[str] = frozenset()
+    """The hosts that lack, or may lack, a write that this group has."""
+    differences: tuple[str, ...] = ()
+    """The first keys that differ from those of the largest group, without their values."""
 
 
 @final

@@ -3,11 +3,65 @@
 from __future__ import annotations
 
 from requorum.facts.deployment.runtime import TOOL
-from requorum.facts.network.names import NAMES
-from requorum.facts.network.openssl import IS_SIGNED
 
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
+
+NAMES = r"""
+addresses_for() {  # sets `addresses` to what etcd's container defines for name $1; otherwise to $1, and fails
+  local pair name=${1,,}
+  addresses=
+  for pair in $etcd_hosts; do [ "${pair%=*}" != "${name%.}" ] || addresses+=${addresses:+ }${pair##*=}; done
+  [ -n "$addresses" ] || { addresses=${1//[][]/}; return 1; }
+}
+dial() {  # succeeds if host $2 accepts a connection to port $3 within $1 seconds, and sets `dialed` to where it went
+  local addresses each
+  addresses_for "$2"; read -ra each <<< "$addresses"
+  for dialed in "${each[@]}"; do timeout "$1" bash -c ': < "/dev/tcp/$0/$1"' "$dialed" "$3" && return; done
+  return 1
+}
+with_names() {  # runs a program with the container's names in a private /etc/hosts, so that TLS can verify a name
+  [[ -n $etcd_hosts && $* == *https://* ]] || { "$@"; return; }
+  unshare --mount -- bash -c 'mount -n --make-rprivate / && mount -n -t tmpfs requorum /tmp || exit
+    for pair in $0; do echo "${pair##*=} ${pair%=*}"; done > /tmp/hosts
+    awk "NR == FNR {own[\$2]; next} {for (i = 2; i <= NF; i++) if (tolower(\$i) in own) \$i = \"\"; print}" \
+      /tmp/hosts /etc/hosts >> /tmp/hosts
+    echo "hosts: files dns" > /tmp/nsswitch.conf
+    for file in hosts nsswitch.conf; do [ ! -e /etc/$file ] || mount -n --bind /tmp/$file /etc/$file || exit; done
+    umount -n /tmp && exec "$@"' "$etcd_hosts" "$@"
+}
+"""
+"""Shell: `addresses_for NAME`, `dial SECONDS HOST PORT` and `with_names PROGRAM...`. They change nothing on the host.
+
+They resolve a name as the host's etcd does. A container may define names that its host does not know.
+"""
+
+
+VALID = r"""
+valid() {  # print the CAs in a file that have not expired, or else all, so that openssl reports the expiry
+  local line pem= found=
+  while IFS= read -r line || [ -n "$line" ]; do
+    pem+=$line$'\n'
+    [[ $line == *-END* ]] || continue
+    ! openssl x509 -noout -checkend 0 <<< "$pem" > /dev/null 2>&1 || found+=$pem
+    pem=
+  done 2> /dev/null < "$1"
+  printf '%s\n' "${found:-$(cat "$1" 2> /dev/null)}"
+}
+"""
+"""Defines `valid FILE`, for `-CAfile`. Of two CAs with one name and key, OpenSSL 1.0.2 uses the first, even if expired."""
+
+IS_SIGNED = (
+    VALID
+    + r"""is_signed() {  # succeeds if a CA in file $1 has signed the chain in file $2, and sets `verified` to openssl's output
+  verified=$(openssl verify -partial_chain -CAfile "$1" -untrusted "$2" "$2" 2>&1)
+  [[ $verified != *expired* ]] || verified=$(openssl verify -partial_chain -CAfile <(valid "$1") -untrusted "$2" "$2" 2>&1)
+  [[ $verified == *"$2: OK" ]]
+}
+"""
+)
+"""Defines `is_signed CAS CERTIFICATE`. It reads the output, because 1.0.2 exits with 0 for any self-signed certificate."""
+
 
 CTL = (
     TOOL

@@ -15,8 +15,7 @@ from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.preflight.capacity import CORRUPT
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
 from requorum.diagnosis.wording import lines, rerun_with
-from requorum.facts.host import HostFacts
-from requorum.facts.state.agreement import Agreement
+from requorum.facts.host import Agreement, HostFacts
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 

@@ -15,7 +15,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine.activity import State
 from requorum.facts.marker import RepairWork
 from requorum.facts.network.peers import format_table
-from requorum.facts.state.crash import has_outside_cause
+from requorum.facts.state.service_log import has_outside_cause
 from requorum.problems import Problem
 
 START = "start"

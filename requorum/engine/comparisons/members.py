@@ -20,9 +20,8 @@ from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.engine.comparisons.hashes import hash_keys, hash_store, page_bounds
 from requorum.engine.comparisons.keys import KEYS_SHOWN
 from requorum.engine.survey.surveyor import unexpected_answer
-from requorum.facts.host import HostFacts
+from requorum.facts.host import Agreement, HostFacts
 from requorum.facts.shell import CTL, PROBE
-from requorum.facts.state.agreement import Agreement
 from requorum.facts.state.api import Hash
 from requorum.facts.state.key_pages import PAGES, encode_bounds
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from requorum.etcd.config.model import Launch, host_path
 from requorum.facts.containers.docker import DOCKER, Container
-from requorum.facts.deployment import entry_script, foreign
+from requorum.facts.deployment import foreign
 from requorum.facts.deployment.discovery import Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.facts.deployment.offline import BITNAMI_DATA, find_data_dir
@@ -44,15 +44,15 @@ def _check_launch(name: str, remote: Remote, found: Discovered, launch: Launch) 
     if not launch.executable and (container := next(existing, None)):
         return _check_entry(name, remote, container)
     mounts, data_dir = [to for _, to in launch.volumes], host_path(BITNAMI_DATA, launch.volumes)
-    return entry_script.check_command(name, launch.image, (launch.executable,), mounts, data_dir)
+    return foreign.check_command(name, launch.image, (launch.executable,), mounts, data_dir)
 
 
 def _check_entry(name: str, remote: Remote, container: Container) -> Problem | None:
     image, data_dir = container.created.image, find_data_dir(container.created)
-    if problem := entry_script.check_command(name, image, entry_script.words_of(container), data_dir=data_dir):
+    if problem := foreign.check_command(name, image, container.created.words, data_dir=data_dir):
         return problem
-    command = entry_script.command(container)
-    return entry_script.check_scripts(name, image, _output(remote, command), data_dir) if command else None
+    command = foreign.scripts_command(container)
+    return foreign.check_scripts(name, image, _output(remote, command), data_dir) if command else None
 
 
 def _output(remote: Remote, command: str) -> str:

@@ -48,7 +48,7 @@ from requorum.facts.network import ports
 from requorum.facts.network.addresses import answering_command, parse_resolved, resolve_command
 from requorum.facts.pki import ca, certificate_requests, certificates
 from requorum.facts.state import api as members
-from requorum.facts.state import crash, leader_loss, v2_api
+from requorum.facts.state import service_log, v2_api
 from requorum.facts.state.database import read_database
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
@@ -418,7 +418,9 @@ class Surveyor:
     def leader_lost(self, facts: HostFacts) -> float | None:
         """Return the Unix time at which a member lost its leader; None if it is unknown."""
         try:
-            return leader_loss.parse(self.remotes[facts.name].run(harmless(leader_loss.COMMAND), seconds=15).stdout)
+            return service_log.parse_leader_loss(
+                self.remotes[facts.name].run(harmless(service_log.LEADER_COMMAND), seconds=15).stdout
+            )
         except RemoteError:
             return None
 
@@ -427,7 +429,7 @@ class Surveyor:
         if facts.api.status is not None:
             return None
         try:  # not recorded: etcd may log keys
-            return crash.parse(self.remotes[facts.name].run(crash.COMMAND, seconds=20).stdout)
+            return service_log.parse_crash(self.remotes[facts.name].run(service_log.CRASH_COMMAND, seconds=20).stdout)
         except RemoteError:
             return None
 

@@ -168,8 +168,7 @@ class Signs:
 def signs_of(container: Container, groups: Iterable[str]) -> Signs:
     """Return the signs of a member in a container. `groups` are the cgroups of the host's etcd processes."""
     created = container.created
-    command = " ".join((*created.entrypoint, *created.command))
-    return Signs(command, " ".join(created.environment), container.id in " ".join(groups))
+    return Signs(" ".join(created.words), " ".join(created.environment), container.id in " ".join(groups))
 
 
 def members(containers: Iterable[Container], groups: Iterable[str] = ()) -> list[Container]:
@@ -178,7 +177,7 @@ def members(containers: Iterable[Container], groups: Iterable[str] = ()) -> list
     found = [
         (one, signs_of(one, [running]))
         for one in containers
-        if one.id in running or is_member_command(one.created.image, (*one.created.entrypoint, *one.created.command))
+        if one.id in running or is_member_command(one.created.image, one.created.words)
     ]
     return [
         one

@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from requorum.etcd.config.compose.project import Project
+from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.env_file import PATH
-from requorum.etcd.config.quadlet import is_container_file
+from requorum.etcd.config.quadlet import DIRECTORIES, is_container_file
 from requorum.etcd.config.systemd import Account
 from requorum.facts.containers import docker as containers
 from requorum.facts.containers.docker import DOCKER, Container
 from requorum.facts.containers.pod_profile import KUBEADM
-from requorum.facts.containers.podman import QUADLET_FILES, ROOTLESS
 from requorum.facts.deployment import config_files
 from requorum.facts.deployment.config_files import PRINT_FILE, Files
 from requorum.facts.deployment.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
@@ -79,6 +79,41 @@ for file in "${matches[@]}"; do
   while read -r file _; do names+=("$file"); done < <(systemctl list-units --all --plain --no-legend "$name*.service")
 done
 """
+
+_QUADLET_FILES = rf"""
+podman_files() {{  # prints the files of Podman that unit file $1 depends on
+  local text source name folder file places stems own=()
+  {{ IFS= read -rd '' text < "$1"; }} 2>/dev/null
+  [[ -n ${{seen[storage]}} || ! -f {STORAGE_CONF} ]] || {{ seen[storage]=yes; print_file {STORAGE_CONF}; }}
+  [[ $1 == */systemd/generator/* && $text =~ $'\n'SourcePath=([^$'\n']+\.container)$'\n' ]] || return 0
+  source=${{BASH_REMATCH[1]}}; name=${{source##*/}}
+  places=({" ".join(DIRECTORIES)} "${{source%/*}}")
+  echo "quadlet=$source"; fetch "$source"
+  stems=("$name" "${{name/@*./@.}}")
+  while [[ $name == *-* ]]; do name=${{name%-*}}; stems+=("$name-.container"); done
+  for name in "${{stems[@]}}" container; do
+    for folder in "${{places[@]}}"; do own+=("$folder/$name".d/*.conf); done
+  done
+  for file in "${{own[@]}}"; do echo "quadlet_drop_in=$file"; fetch "$file"; done
+  while read -r name; do
+    while IFS= read -r file; do fetch "$file"; done < <(
+      find -H "${{places[@]}}" -name users -prune -o \( -name "$name" -o -path "*/$name.d/*.conf" \) -print 2>/dev/null)
+  done < <(grep -hsoE '[[:alnum:]_.@-]+\.(volume|image|build|pod)\b' "$source" "${{own[@]}}")
+}}
+"""
+"""Shell: `podman_files UNIT_FILE`. Needs `fetch`, `seen` and `print_file`, and `nullglob`."""
+
+_ROOTLESS = r"""
+! type -P podman > /dev/null || timeout 2 bash -c '
+  files=(/etc/containers/systemd/users/{,*/}*.container)
+  for user in /var/lib/systemd/linger/*; do  # the users whose services start at boot
+    IFS=: read -r _ _ _ _ _ home _ < <(getent passwd "${user##*/}") &&
+      files+=("$home"/.config/{containers/systemd/{,*/}*.container,systemd/user/*.service})
+  done
+  grep -lszE "(Image=[^[:space:]]*|podman (run|start) .*)etcd" "${files[@]}"' | sed 's/^/rootless=/'
+"""
+"""Shell: prints the users' own files that run etcd with Podman."""
+
 
 _PREFETCH = r"""
 declare -A seen=() users=()
@@ -180,7 +215,7 @@ fi
 {_MOVED_MANIFESTS}print_file {PATH}
 {_PROCESSES}
 [ $kind = service ] || [ $profile = kubeadm ] || {{ echo end=yes; exit; }}
-{ROOTLESS}{QUADLET_FILES}{containers.ENGINE}{containers.LIST}[ ! -e {containers.FENCE} ] || echo compose_fence=yes
+{_ROOTLESS}{_QUADLET_FILES}{containers.ENGINE}{containers.LIST}[ ! -e {containers.FENCE} ] || echo compose_fence=yes
 {_CANDIDATES}{_PREFETCH}
 echo end=yes
 """

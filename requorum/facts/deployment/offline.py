@@ -41,9 +41,8 @@ def advise_talos(address: str) -> str:
 
 def find_data_dir(created: Created) -> str:
     """Return the host path of a container's data directory; empty if its command and variables do not show it."""
-    words = (*created.entrypoint, *created.command)
     path = created.environment.get("ETCD_DATA_DIR") or BITNAMI_DATA
-    for previous, word in zip(("", *words), words, strict=False):
+    for previous, word in zip(("", *created.words), created.words, strict=False):
         if previous in ("--data-dir", "-data-dir"):
             path = word
         elif word.startswith("--data-dir="):

@@ -27,7 +27,6 @@ from requorum.etcd.config.model import (
 )
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
-from requorum.facts.containers import compose_project
 from requorum.facts.containers import docker as containers
 from requorum.facts.containers.docker import DOCKER
 from requorum.facts.containers.pod_profile import KUBEADM
@@ -212,7 +211,7 @@ def _removed_member(container: containers.Container, project: Project, found: Di
     """Return the member's service if it has no container, and the one that is left is its sidecar; otherwise empty."""
     if found.processes or containers.signs_of(container, ()).is_certain:
         return ""
-    services = compose_project.member_services(project.files, partial(_read_file, found))
+    services = compose_settings.member_services(project.files, partial(_read_file, found))
     existing = {one.project.service for one in found.containers if one.project and one.project.name == project.name}
     return services.pop() if len(services) == 1 and not services & existing else ""
 
@@ -225,7 +224,7 @@ def _read_file(found: Discovered, path: str) -> str | None:
 
 def _compose_without_container(host: str, found: Discovered, named: str) -> Deployment | None:
     """Return the deployment that the host has at its peers' paths, unless that would overlook data in a volume."""
-    project = compose_project.like_peers(found.peer_projects, partial(_read_file, found)) if found.has_docker else None
+    project = compose_settings.like_peers(found.peer_projects, partial(_read_file, found)) if found.has_docker else None
     if project is None:
         if named:
             raise _without_unit(host, found)

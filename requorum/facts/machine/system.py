@@ -12,7 +12,7 @@ from requorum.facts.machine.nearby_data import NEARBY
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.requirements import Provisions
 from requorum.facts.network.addresses import OWN_ADDRESSES, parse_addresses
-from requorum.facts.network.listeners import LISTENERS, Listener, parse_listeners
+from requorum.facts.network.ports import LISTENERS, PORTS_COMMAND, Listener, parse_listeners, parse_ports
 from requorum.facts.shell import NEEDED
 
 BACKUP_STEM = "openshift-backup"
@@ -30,16 +30,6 @@ COMMITTED = "committed"
 
 RAN = "-ran-"
 """Added, with a number, to a directory of saved segments once etcd has run and another record is appended."""
-
-PORTS_COMMAND = r"""
-cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
-  awk '$4=="0A" {n=split($2,a,":"); if (!seen[a[n]]++) printf "%s ", a[n]}'
-"""
-
-
-def parse_ports(output: str) -> frozenset[int]:
-    """Parse hexadecimal port numbers. Raises ValueError for anything else."""
-    return frozenset(int(port, 16) for port in output.split())
 
 
 _IMAGE_VERSIONS = r"""

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig, split_urls
-from requorum.facts.network.names import NAMES
+from requorum.facts.shell import NAMES
 
 OWN_ADDRESSES = (
     r"""{ ip -o address | awk '{sub("/.*", "", $4); printf "%s ", $4}' | grep . || hostname -I; } 2>/dev/null"""

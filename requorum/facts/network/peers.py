@@ -9,9 +9,8 @@ from enum import Enum
 from urllib.parse import urlsplit
 
 from requorum.etcd.config.model import EtcdConfig, is_url
-from requorum.facts.network.names import NAMES
-from requorum.facts.network.openssl import VALID
 from requorum.facts.network.ports import SECONDS
+from requorum.facts.shell import NAMES, VALID
 
 ASK = (
     f"{NAMES}{VALID}limit={SECONDS}"

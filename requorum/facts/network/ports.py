@@ -1,12 +1,14 @@
-"""Probe, from a reachable host, whether the members on hosts that are unreachable over SSH still listen."""
+"""Find what listens on a host's TCP ports, and whether the members on hosts that are unreachable over SSH still listen."""
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterable
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from requorum.facts.network.names import NAMES
+from requorum.facts.shell import NAMES
 
 SECONDS = 2
 """The connection timeout. The hosts of a cluster are close to each other."""
@@ -27,3 +29,33 @@ def command(urls: Iterable[str], seconds: float = SECONDS) -> str:
 def parse(output: str) -> tuple[str, ...]:
     """Return the URLs that accepted a connection."""
     return tuple(sorted(output.split()))
+
+
+PORTS_COMMAND = r"""
+cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
+  awk '$4=="0A" {n=split($2,a,":"); if (!seen[a[n]]++) printf "%s ", a[n]}'
+"""
+
+
+def parse_ports(output: str) -> frozenset[int]:
+    """Parse hexadecimal port numbers. Raises ValueError for anything else."""
+    return frozenset(int(port, 16) for port in output.split())
+
+
+LISTENERS = "timeout 3 ss -ltnp 2>/dev/null | sed -n 's/^LISTEN */listener=/p' | tr -s ' '"
+"""Shell: prints the listening sockets for `parse_listeners`; nothing on a host without `ss`."""
+
+_LISTENER = re.compile(r'^listener=\d+ \d+ \S+:(\d+) \S+ users:\(\("([^"\n]*)",(?:pid=)?(\d+)', re.MULTILINE)
+
+
+class Listener(NamedTuple):
+    """A process that listens on a TCP port."""
+
+    port: int
+    pid: int
+    program: str
+
+
+def parse_listeners(output: str) -> tuple[Listener, ...]:
+    """Return the listeners whose process is visible, ordered by port."""
+    return tuple(sorted({Listener(int(port), int(pid), program) for port, program, pid in _LISTENER.findall(output)}))

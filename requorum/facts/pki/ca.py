@@ -1,4 +1,4 @@
-"""The etcd CA that openshift-ansible creates in /etc/etcd/ca, on the first host of its [etcd] group.
+"""The etcd CA that openshift-ansible creates in /etc/etcd/ca, on the first host of its [etcd] group, and other CAs' keys.
 
 Source: openshift-ansible, roles/etcd/defaults and roles/etcd/templates/openssl_append.j2. No private key leaves its host.
 """
@@ -6,14 +6,14 @@ Source: openshift-ansible, roles/etcd/defaults and roles/etcd/templates/openssl_
 from __future__ import annotations
 
 import base64
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from requorum.facts.pki import ca_keys, kubeadm_pki
-from requorum.facts.pki.ca_keys import CaKey
+from requorum.facts.pki import kubeadm_pki
 from requorum.facts.pki.kubeadm_pki import KubeadmPki
 
 FOLDER = "/etc/etcd/ca"
@@ -28,9 +28,24 @@ _EXPECTED_PATHS = {
     "database": DATABASE, "serial": SERIAL, "new_certs_dir": ISSUED, "certificate": CERTIFICATE, "private_key": KEY,
 }  # fmt: skip
 
+_BESIDE = "beside "
+_KEYS = rf"""type -P openssl > /dev/null || echo "{_BESIDE}no-openssl"
+seen=$'\n'
+for trusted in "$etcd_peer_trusted_ca_file" "$etcd_trusted_ca_file"; do
+  [[ $trusted == /* ]] || continue
+  for key in {{"${{trusted%.*}}","${{trusted%/*}}"{{,/ca}}/ca,/etc/etcd{{,/ca,/pki,/ssl}}/ca}}{{.key,-key.pem,.key.pem}}; do
+    [[ -s $key && $seen != *$'\n'"$key"$'\n'* ]] || continue
+    seen+=$key$'\n'
+    echo "{_BESIDE}key $(openssl pkey -in "$key" -passin pass: -pubout 2>/dev/null | base64 -w0) $key"
+  done
+done
+"""
+"""Shell: prints the public part of each key beside a CA's certificate, where kubeadm, Kubespray and cfssl leave it."""
+
+
 COMMAND = rf"""#: the CA
 {kubeadm_pki.COMMAND}
-{ca_keys.COMMAND}
+{_KEYS}
 [ -d {FOLDER} ] || exit 0
 echo folder
 [ ! -s {KEY} ] || echo "key $(openssl pkey -in {KEY} -pubout 2>/dev/null | base64 -w0)"
@@ -47,6 +62,15 @@ done
     print "setting " name " " value
   }}' {CONFIG}
 """
+
+
+@dataclass(frozen=True, slots=True)
+class CaKey:
+    """A file that may be a CA's key. It counts only if it belongs to a CA that the members trust."""
+
+    path: str
+    public: bytes
+    """The public part, in PEM; empty if openssl cannot read the key unattended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,8 +162,8 @@ def parse(output: str) -> Ca:
         name: [] for name in ("folder", "key", "certificate", "missing", "section", "setting")
     }
     of_kubeadm = [line for line in output.splitlines() if line.startswith(kubeadm_pki.PREFIX)]
-    of_keys = [line for line in output.splitlines() if line.startswith(ca_keys.PREFIX)]
-    keys, has_openssl = ca_keys.parse(of_keys)
+    of_keys = [line for line in output.splitlines() if line.startswith(_BESIDE)]
+    keys, has_openssl = _parse_keys(of_keys)
     for line in (line for line in output.splitlines() if line not in (*of_kubeadm, *of_keys)):
         name, _, rest = line.partition(" ")
         if name not in lines:
@@ -161,6 +185,20 @@ def parse(output: str) -> Ca:
         keys=keys,
         has_openssl=has_openssl,
     )
+
+
+def _parse_keys(lines: Sequence[str]) -> tuple[tuple[CaKey, ...], bool]:
+    """Return the keys in the output of `_KEYS`, and whether the host has openssl. Raises ValueError for a malformed line."""
+    keys, has_openssl = [], True
+    for line in lines:
+        match line.removeprefix(_BESIDE).split(" ", 2):
+            case ["no-openssl"]:
+                has_openssl = False
+            case ["key", public, path]:
+                keys.append(CaKey(path, base64.b64decode(public, validate=True)))
+            case _:
+                raise ValueError(f"expected a line about a CA's key, found {line[:200]!r}")
+    return tuple(keys), has_openssl
 
 
 def recorded(output: str) -> str:

@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import LABELLED, UNFINISHED, Change, new_file, quote
 from requorum.facts.host import HostFacts
-from requorum.facts.network.openssl import IS_SIGNED
 from requorum.facts.pki import ca
 from requorum.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
+from requorum.facts.shell import IS_SIGNED
 
 ISSUED = rf"""
 issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)

@@ -10,8 +10,7 @@ from cryptography import x509
 
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
-from requorum.facts.pki.ca import is_valid, public_pem
-from requorum.facts.pki.ca_keys import CaKey
+from requorum.facts.pki.ca import CaKey, is_valid, public_pem
 from requorum.facts.pki.certificates import PAIRS
 
 

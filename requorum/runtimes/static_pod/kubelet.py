@@ -21,7 +21,7 @@ from requorum.facts.deployment.config_files import beside, location
 from requorum.facts.deployment.runtime import FORCE_SHELL, PROXIES
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
-from requorum.facts.network.names import NAMES
+from requorum.facts.shell import NAMES
 from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20

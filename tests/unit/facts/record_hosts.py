@@ -20,7 +20,7 @@ from lab import Lab
 from requorum.etcd.config.env_file import PATH
 from requorum.facts.host import commands
 from requorum.facts.machine import service
-from requorum.facts.state import leader_loss
+from requorum.facts.state import service_log
 from requorum.facts.state.api import API_COMMAND
 from requorum.remote.script import exports
 from tests.unit.facts.record_samples import Member, until
@@ -82,10 +82,10 @@ def record_generation(name: str) -> None:
     outputs = {fact: output_of(lab, "etcd-0", command) for fact, command in wanted.items()}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
-    alone = lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout  # noqa: E731
+    alone = lambda: "lost leader" in lab.run("etcd-0", service_log.LEADER_COMMAND).stdout  # noqa: E731
     until("the leader to be lost", alone)
     outputs |= {
-        "contact": output_of(lab, "etcd-0", leader_loss.COMMAND),
+        "contact": output_of(lab, "etcd-0", service_log.LEADER_COMMAND),
         "api-alone": output_of(lab, "etcd-0", wanted["api"]),
     }
     save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2], outputs)
@@ -97,7 +97,7 @@ def record_alarm(name: str) -> None:
     outputs = {"api": output_of(lab, "etcd-0", API_COMMAND)}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
-    until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout)
+    until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", service_log.LEADER_COMMAND).stdout)
     outputs["api-alone"] = output_of(lab, "etcd-0", API_COMMAND)
     save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", outputs)
 

@@ -61,6 +61,10 @@ class Created:
     hosts: tuple[tuple[str, str], ...] = ()
     """The pairs of name and address that were added to its /etc/hosts."""
 
+    @property
+    def words(self) -> tuple[str, ...]:
+        return (*self.entrypoint, *self.command)
+
 
 class Difference(NamedTuple):
     """Something that re-creating a container would change."""

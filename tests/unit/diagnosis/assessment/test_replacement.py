@@ -15,9 +15,8 @@ from requorum.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_d
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
-from requorum.facts.host import HostFacts
+from requorum.facts.host import Agreement, HostFacts
 from requorum.facts.marker import RepairWork
-from requorum.facts.state.agreement import Agreement
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.procedures.registry import means_of

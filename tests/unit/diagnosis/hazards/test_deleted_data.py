@@ -9,8 +9,7 @@ import pytest
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, processes_to_save
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.open_files import OpenFile
-from requorum.facts.machine.process import Process
+from requorum.facts.machine.process import OpenFile, Process
 from tests.unit.builders import (
     THREE,
     conf,

@@ -14,9 +14,8 @@ from requorum.diagnosis.addresses import without_foreign_response
 from requorum.diagnosis.preflight.start_failures import port_conflicts
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.open_files import OpenFile
-from requorum.facts.machine.process import Process
-from requorum.facts.network.listeners import LISTENERS, Listener, parse_listeners
+from requorum.facts.machine.process import OpenFile, Process
+from requorum.facts.network.ports import LISTENERS, Listener, parse_listeners
 from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
 from tests.unit.diagnosis.messages import codes, text
 

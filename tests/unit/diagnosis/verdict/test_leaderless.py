@@ -13,8 +13,8 @@ from requorum.diagnosis.preflight.stopped import exit_key
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.survey.leaderless import should_have_leader
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import open_files
 from requorum.facts.machine.activity import Activity, State
+from requorum.facts.machine.process import parse_open_files
 from requorum.facts.network.peers import Link, Outcome
 from requorum.inventory.decisions import with_decisions
 from requorum.procedures.start import StartRepair
@@ -59,7 +59,7 @@ def test_fence_kills_only_a_hung_process() -> None:
 
 def test_process_with_deleted_files_is_never_killed() -> None:
     process = replace(
-        leaderless(1).processes[0], only_open=open_files.parse("7 /var/lib/etcd/member/snap/db (deleted)//")
+        leaderless(1).processes[0], only_open=parse_open_files("7 /var/lib/etcd/member/snap/db (deleted)//")
     )
     host = replace(leaderless(1), processes=(process,), activity=Activity(process, State.HUNG))
     assert not diagnosed(healthy(0), host, healthy(2)).to_start

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from requorum.engine.comparisons.members import _Members, _Record
-from requorum.facts.state.agreement import Agreement
+from requorum.facts.host import Agreement
 
 Keys = dict[bytes, _Record]
 

@@ -18,7 +18,7 @@ from requorum.etcd.storage import raft_snapshot
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
 from requorum.facts.machine import activity
 from requorum.facts.network import peers
-from requorum.facts.state import crash, leader_loss
+from requorum.facts.state import service_log
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote import Output, UnexpectedOutputError
@@ -74,8 +74,8 @@ class Counted(LocalShell):
 
     def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
         assert not change, script
-        if script in (leader_loss.COMMAND, crash.COMMAND):
-            self.meanwhile.append("crash" if script == crash.COMMAND else "leader loss")
+        if script in (service_log.LEADER_COMMAND, service_log.CRASH_COMMAND):
+            self.meanwhile.append("crash" if script == service_log.CRASH_COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
         if "\n{ dial " in script:  # the recorded WAL lists members that are on none of these hosts
             self.probes += 1

@@ -10,10 +10,10 @@ import pytest
 
 from requorum.etcd.config.compose.project import Created, Project
 from requorum.facts.containers import docker as containers
-from requorum.facts.containers.compose_project import like_peers
 from requorum.facts.containers.docker import FORCE, FORCE_LABEL, LABEL
 from requorum.facts.deployment import compose_settings, discovery
 from requorum.facts.deployment import resolve as deployment
+from requorum.facts.deployment.compose_settings import like_peers
 from requorum.facts.deployment.config_files import Files
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from tests.unit.facts.deployment.test_compose_settings import reported

@@ -19,7 +19,7 @@ from requorum.facts.deployment.runtime import KUBELET, LOG, TOOL, RuntimeFacts
 from requorum.facts.machine import service
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.service import Unit
-from requorum.facts.state import leader_loss
+from requorum.facts.state import service_log
 from requorum.runtimes.registry import parse_unit
 from requorum.runtimes.static_pod.kubelet import set_force
 from tests.unit import builders as b
@@ -199,7 +199,7 @@ def test_log_continues_across_pods(host: FakeSystemdHost) -> None:
     put(host, LOGS.format("0a"), "2026-01-02T03:05:00.1+01:00 stderr F started\n")
     host.run(f"touch -d '1 hour ago' {old}")
     assert host.run(f"{LOG}etcd_log 5", BOUND).stdout == f"{lost}\nstarted\n"
-    assert leader_loss.parse(host.run(leader_loss.COMMAND, BOUND).stdout) == 1767319445
+    assert service_log.parse_leader_loss(host.run(service_log.LEADER_COMMAND, BOUND).stdout) == 1767319445
 
 
 def test_log_comes_from_crictl_if_it_is_elsewhere(host: FakeSystemdHost) -> None:

@@ -17,7 +17,7 @@ from requorum.facts.containers.manifest import ManifestError
 from requorum.facts.containers.mounts import remapped_directories
 from requorum.facts.deployment.runtime import MANIFEST
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.open_files import OpenFile
+from requorum.facts.machine.process import OpenFile
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import (
     conf,

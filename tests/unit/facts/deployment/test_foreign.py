@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config.compose.project import Created
-from requorum.facts.deployment.entry_script import check_command
+from requorum.facts.deployment.foreign import check_command
 from requorum.facts.deployment.offline import GUIDE, find_data_dir
 from requorum.init.draft import DraftHost
 from requorum.init.errors import MemberListError

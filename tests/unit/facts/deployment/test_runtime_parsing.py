@@ -18,7 +18,7 @@ from requorum.facts.containers import pod as pod_facts
 from requorum.facts.containers.manifest import ManifestError
 from requorum.facts.deployment.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
 from requorum.facts.machine import service
-from requorum.facts.state import leader_loss
+from requorum.facts.state import service_log
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import facts, parse_conf
 
@@ -247,7 +247,7 @@ def test_quotes_and_spaces_that_docker_keeps_are_reported() -> None:
     ids=["journal", "docker"],
 )
 def test_leader_loss_is_parsed(line: str) -> None:
-    assert leader_loss.parse(line) == 1795914123.0
+    assert service_log.parse_leader_loss(line) == 1795914123.0
 
 
 def test_fence_of_each_runtime() -> None:

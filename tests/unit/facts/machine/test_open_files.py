@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.machine import open_files
-from requorum.facts.machine.open_files import ONLY_OPEN, OpenFile
+from requorum.facts.machine.process import ONLY_OPEN, OpenFile, parse_open_files
 
 SEGMENT = "0000000000000000-0000000000000000.wal"
 NEWER = "0000000000000001-00000000000000a1.wal"
@@ -25,7 +24,7 @@ data={folder}/data wal={folder}/data/member/wal
 unseen /proc/$$; echo "$held"
 """
     done = subprocess.run(["bash", "-c", script], capture_output=True, check=True, text=True)
-    return open_files.parse(done.stdout.strip())
+    return parse_open_files(done.stdout.strip())
 
 
 @pytest.mark.parametrize(

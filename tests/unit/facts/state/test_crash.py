@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash
-from requorum.facts.state.crash import parse
+from requorum.facts.state.service_log import parse_crash
 
 AT = 1_700_000_000
 JOURNAL, POD = "2023-11-14T22:13:20+0000 etcd-2 etcd[71]: ", "2023-11-14T22:13:20.123456789Z "
@@ -21,26 +21,26 @@ def log(*lines: str, prefix: str = JOURNAL, changed: int = AT) -> str:
 
 @pytest.mark.parametrize("prefix", [JOURNAL, POD])
 def test_damage_is_told_from_data_that_peers_contradict(prefix: str) -> None:
-    assert parse(log("ready to serve client requests", TORN, prefix=prefix)) == Crash(TORN)
-    assert parse(log(BEHIND, prefix=prefix)) == Crash(BEHIND, is_damaged=False)
+    assert parse_crash(log("ready to serve client requests", TORN, prefix=prefix)) == Crash(TORN)
+    assert parse_crash(log(BEHIND, prefix=prefix)) == Crash(BEHIND, is_damaged=False)
 
 
 def test_an_old_etcd_logs_a_fatal_error_without_its_level() -> None:
-    assert parse(log("open wal error: wal: file not found"))
-    assert parse(log("walpb: crc mismatch"))
-    assert parse(log("open wal error: wal: permission denied")) is None
+    assert parse_crash(log("open wal error: wal: file not found"))
+    assert parse_crash(log("walpb: crc mismatch"))
+    assert parse_crash(log("open wal error: wal: permission denied")) is None
 
 
 def test_the_record_before_the_panic_gives_the_cause() -> None:
     panic = "panic: failed to recover v3 backend from snapshot"
-    assert parse(log(OPEN % "failed to find database snapshot file", panic))
-    assert parse(log(OPEN % "open db: permission denied", panic)) is None
+    assert parse_crash(log(OPEN % "failed to find database snapshot file", panic))
+    assert parse_crash(log(OPEN % "open db: permission denied", panic)) is None
 
 
 def test_a_runtime_error_counts_only_in_the_database_library() -> None:
     bolt, other = "go.etcd.io/bbolt.(*Cursor).first(0xc0)", "go.etcd.io/etcd/embed.StartEtcd(0xc0)"
-    assert parse(log(RANGE, "goroutine 1 [running]:", "runtime.sigpanic()", bolt, other)) == Crash(RANGE)
-    assert parse(log(RANGE, "goroutine 1 [running]:", other, bolt)) is None
+    assert parse_crash(log(RANGE, "goroutine 1 [running]:", "runtime.sigpanic()", bolt, other)) == Crash(RANGE)
+    assert parse_crash(log(RANGE, "goroutine 1 [running]:", other, bolt)) is None
 
 
 @pytest.mark.parametrize(
@@ -54,4 +54,4 @@ def test_a_runtime_error_counts_only_in_the_database_library() -> None:
     ids=["no log", "files put back", "started since", "another failure since"],
 )
 def test_an_outdated_crash_does_not_count(output: str) -> None:
-    assert parse(output) is None
+    assert parse_crash(output) is None

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.state import leader_loss
+from requorum.facts.state import service_log
 
 RECORDED = Path(__file__).parents[1] / "recorded" / "hosts"
 AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
@@ -32,7 +32,7 @@ AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
     ],
 )
 def test_log_line_is_parsed(line: str, at: float | None) -> None:
-    assert leader_loss.parse(line + "\n") == at
+    assert service_log.parse_leader_loss(line + "\n") == at
 
 
 @pytest.mark.parametrize("version", ["3.3.25", "3.5.16"])
@@ -42,7 +42,7 @@ def test_recorded_logs_of_other_versions_are_parsed(version: str) -> None:
     printed = str(output["contact"]["stdout"])
     assert ('{"level":' in printed) == (version == "3.5.16")
     alone = float(output["machine"]["stdout"].partition("clock=")[2].split()[0])
-    found = leader_loss.parse(printed)
+    found = service_log.parse_leader_loss(printed)
     assert found is not None
     assert -1 < found - alone < 60
 
@@ -57,10 +57,10 @@ def test_newest_line_counts(tmp_path) -> None:  # type: ignore[no-untyped-def]
     )
     journal.chmod(0o755)
     output = subprocess.run(
-        ["bash", "-c", leader_loss.COMMAND],
+        ["bash", "-c", service_log.LEADER_COMMAND],
         capture_output=True,
         text=True,
         check=True,
         env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
     )
-    assert leader_loss.parse(output.stdout) == AT
+    assert service_log.parse_leader_loss(output.stdout) == AT

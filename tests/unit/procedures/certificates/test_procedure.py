@@ -15,8 +15,7 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
-from requorum.facts.pki.ca import Ca
-from requorum.facts.pki.ca_keys import CaKey
+from requorum.facts.pki.ca import Ca, CaKey
 from requorum.facts.pki.certificate_requests import CertificateRequests
 from requorum.facts.pki.certificates import Certificates
 from requorum.operations.marker import marker_for

@@ -17,8 +17,7 @@ from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
-from requorum.facts.host import HostFacts
-from requorum.facts.state.agreement import Agreement
+from requorum.facts.host import Agreement, HostFacts
 from requorum.operations.marker import marker_for
 from requorum.procedures import inspection
 from requorum.procedures.quota import procedure as space

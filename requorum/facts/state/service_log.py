@@ -1,4 +1,4 @@
-"""Read from etcd's service log whether it crashes on its data.
+"""Read from etcd's service log whether it crashes on its data, and when it lost its leader.
 
 The survey reads only part of a database, so damaged files can look intact. A crash counts only if it ended the last
 start, its message blames the data, and the files have not been changed since.
@@ -28,7 +28,7 @@ FATAL = (
 _STARTED = "ready to serve client requests|is starting a new election"
 """Matches a line that etcd logs only after it has loaded its data."""
 
-COMMAND = f"""#: the last fatal error in etcd's service log
+CRASH_COMMAND = f"""#: the last fatal error in etcd's service log
 {LOG}{IS_RUNNING}
 ! etcd_lives 120 || exit 0
 changed=$(stat -Lc %Z "$etcd_data_dir"/member{{,/snap,/snap/db}} "$etcd_wal_dir"/{{,*.wal}} 2>/dev/null | sort -n | tail -n 1)
@@ -37,6 +37,11 @@ echo "${{changed:-0}}"
 timed_log 3000 2>/dev/null | grep -aE -A 16 '{FATAL}|{_STARTED}' | tail -n 60 | cut -c 1-800
 true
 """
+
+LINES = 50_000
+"""How many of the newest lines are searched for the leader. A member without one logs several lines per second."""
+_LEADER_EVENT = "raft.node: [0-9a-f]+ (lost|elected|changed) leader"
+LEADER_COMMAND = f"{LOG}last_logged {LINES} '{_LEADER_EVENT}'\ntrue\n"
 
 _LINE = re.compile(r"(\d{4}-[^\s.]+)(?:\.\d+)?(\S*) (?:\S+ \S+\[\d+\]: )?(.*)")
 _DAMAGE = re.compile(
@@ -63,8 +68,8 @@ _SLACK_SECONDS = 1
 """The log and the files have their times in whole seconds."""
 
 
-def parse(output: str) -> Crash | None:
-    """Return the crash in the output of COMMAND; None if there is none, or if the data is not its cause."""
+def parse_crash(output: str) -> Crash | None:
+    """Return the crash in the output of CRASH_COMMAND; None if there is none, or if the data is not its cause."""
     changed, _, log = output.partition("\n")
     lines = list(_timed_lines(log))
     fatal = [index for index, (_, text) in enumerate(lines) if re.search(FATAL, f"time {text}")]
@@ -87,6 +92,12 @@ def parse(output: str) -> Crash | None:
 def has_outside_cause(log: str) -> bool:
     """Return whether the lines of a failed start blame the settings or the host, which new data would not change."""
     return bool(_OTHER_CAUSE.search(log) or _ENVIRONMENT.search(log))
+
+
+def parse_leader_loss(output: str) -> float | None:
+    """Return the Unix time at which the leader was lost; None if the log does not show it or ends with a leader."""
+    at, text = next(_timed_lines(output.strip()), (None, ""))
+    return at if re.findall(_LEADER_EVENT, text)[-1:] == ["lost"] else None
 
 
 def _timed_lines(log: str) -> Iterator[tuple[float, str]]:
