@@ -418,9 +418,8 @@ class Surveyor:
     def leader_lost(self, facts: HostFacts) -> float | None:
         """Return the Unix time at which a member lost its leader; None if it is unknown."""
         try:
-            return service_log.parse_leader_loss(
-                self.remotes[facts.name].run(harmless(service_log.LEADER_COMMAND), seconds=15).stdout
-            )
+            result = self.remotes[facts.name].run(harmless(service_log.LEADER_COMMAND), seconds=15)
+            return service_log.parse_leader_loss(result.stdout)
         except RemoteError:
             return None
 
