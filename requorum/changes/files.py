@@ -1,4 +1,4 @@
-"""Changes that write and remove files."""
+"""Changes that write, restore and remove files."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from difflib import SequenceMatcher
 from itertools import accumulate
 from typing import ClassVar
 
-from requorum.changes.base import LABELLED, UNFINISHED, Change, ClientChange, new_file, quote
+from requorum.changes.base import LABELLED, UNFINISHED, Change, ClientChange, atomic_copy, new_file, quote
 from requorum.etcd.config.traced import Span, join
 from requorum.facts import marker
 from requorum.facts.client_host import Facts, with_clients
+from requorum.facts.deployment.config_files import beside, location
 from requorum.facts.host import HostFacts
 from requorum.parsing.diff import unified_hunks
 from requorum.parsing.file_secrets import redact_env_file
@@ -291,3 +292,32 @@ rmdir "$path" 2>/dev/null  # Docker creates a directory in place of a missing fi
   echo "$path was not written: a file of etcd's settings has changed since it was read, or /run is full" >&2; return 1; }}
 chown --reference="$like" "$new" && chmod --reference="$like" "$new" &&
   {{ ! {{ {LABELLED}; }} || chcon --reference="$like" "$new"; }} && mv -fT "$new" "$path" || {{ rm -f "$new"; return 1; }}"""
+
+
+@dataclass(frozen=True)
+class RestoreFile(Change):
+    """Restore a file's content, owner and mode from a backup. It keeps its current SELinux label."""
+
+    path: str
+    backup: str
+    sha256: str
+    """The checksum of the backup."""
+    instead: str
+    """The checksum of the file to replace. A file with any other content is left alone."""
+
+    def describe(self) -> str:
+        return f"cp -a {quote(self.backup)} {quote(self.path)}"
+
+    def test(self) -> str:
+        path, backup = location(self.path), quote(self.backup)
+        return f"""[ "$(sha256sum 2>/dev/null < {path})" = {quote(self.sha256 + "  -")} ] &&
+  [ "$(stat -L -c '%u:%g %a' {path})" = "$(stat -L -c '%u:%g %a' {backup})" ]"""
+
+    def act(self) -> str:
+        return f"""path={location(self.path)} backup={quote(self.backup)}
+has_sum() {{ [ "$(sha256sum < "$1")" = "$2  -" ]; }}
+has_sum "$backup" {self.sha256} || {{ echo "$backup has changed since the backup was made" >&2; return 1; }}
+has_sum "$path" {self.instead} || has_sum "$path" {self.sha256} || {{
+  echo "$path was changed by something else after Requorum read it" >&2; return 1; }}
+[ -L "$path" ] && path=$(readlink -f "$path")
+{atomic_copy('"$backup"', '"$path"', beside(self.path))}"""

@@ -1,9 +1,9 @@
-"""Append records to a stopped member's WAL, after testing them on a copy. See docs/design/wal.md."""
+"""Append records to a stopped member's WAL, after testing them on a copy, and undo that. See docs/design/wal.md."""
 
 from __future__ import annotations
 
 import base64
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import cast
 
 from requorum.changes import sandbox, sandbox_queries
@@ -12,6 +12,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
 from requorum.facts.deployment.runtime import TOOL
+from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.system import COMMITTED, RAN
 from requorum.facts.state.wal_files import SHA256
@@ -203,3 +204,80 @@ cat "$scratch/answer" | {PACKED}"""
                 f"The sandbox etcd's keys differ from the prediction from the WAL:\n{details}\n{untouched}"
             )
         return True
+
+
+_WRITTEN_SINCE = f"""
+written_since() {{  # list the segments in $1 that etcd has written to since a record was appended; originals are in $2
+  local saved segment
+  for saved in "$2"/*.wal.*[0-9]; do
+    [ -f "$saved" ] || continue
+    segment=$1/${{saved##*/}} segment=${{segment%.*}}
+    [ -f "$segment" ] || {{ echo "${{segment##*/}} (missing)"; continue; }}
+    cmp -s "$saved" "$segment" || grep -qxF "$(stat -c '%i %y' "$segment")" "$2/{COMMITTED}" 2>/dev/null ||
+      echo "${{segment##*/}}"
+  done
+}}
+"""
+"""Defines the shell function `written_since WAL_DIR ORIGINALS`.
+
+A WAL that etcd has run on must not be restored: the member would forget what it has acknowledged, and its database may
+contain the committed entries. etcd zeroes the end of the newest segment at every start, so the modification time reveals a
+start even if no record was added.
+"""
+
+
+def wal_written_since(wal_dir: str, aside: str) -> str:
+    """Return a script that lists the segments that can no longer be restored, including those `CommitWal` found outdated."""
+    return f"""{_WRITTEN_SINCE}
+written_since {quote(wal_dir)} {quote(aside)}
+for saved in {quote(aside)}{RAN}*/*.wal.*[0-9]; do
+  [ ! -f "$saved" ] || {{ saved=${{saved##*/}}; echo "${{saved%.*}}"; }}
+done"""
+
+
+@dataclass(frozen=True)
+class RestoreWal(Change):
+    """Restore the WAL segments of a stopped member to their state before `CommitWal`."""
+
+    wal_dir: str
+    aside: str
+    """The directory of the originals, named SEGMENT.LENGTH. If they were restored manually, it is just removed."""
+
+    def describe(self) -> str:
+        return f"mv {quote(self.aside)}/*.wal.* to their names in {quote(self.wal_dir)}/"
+
+    def test(self) -> str:
+        return f"[ ! -d {quote(self.aside)} ]"
+
+    def act(self) -> str:
+        wal_dir, aside = quote(self.wal_dir), quote(self.aside)
+        return f"""{IS_RUNNING}{_WRITTEN_SINCE}
+new={quote(self.wal_dir + "/requorum.tmp")}  # a name that etcd does not read
+since=$(written_since {wal_dir} {aside}) || return 1
+is_oldest() {{  # succeeds if $1 is the shortest original of its segment, the one without any appended record
+  local other
+  for other in "${{1%.*}}".*[0-9]; do [ "${{other##*.}}" -ge "${{1##*.}}" ] || return 1; done
+}}
+[ -z "$since" ] || {{ echo "etcd has written to these WAL segments since they were committed: $since" >&2; return 1; }}
+for saved in {aside}/*.wal.*[0-9]; do  # drop later originals first, so that a kill cannot leave only one of those
+  [ ! -f "$saved" ] || is_oldest "$saved" || etcd_lives || rm -f "$saved" || return 1
+done
+for saved in {aside}/*.wal.*[0-9]; do
+  [ -f "$saved" ] || continue
+  segment={wal_dir}/${{saved##*/}} segment=${{segment%.*}}
+  if ! [ "$saved" -ef "$segment" ]; then
+    ! etcd_lives || {{ echo "etcd is running, so its WAL was not changed" >&2; return 1; }}
+    # If the WAL is on another file system, a plain `mv` would delete the segment before copying the original.
+    rm -f "$new" && {{ ln "$saved" "$new" 2>/dev/null || cp -a --sparse=always "$saved" "$new"; }} && sync "$new" &&
+      mv -fT "$new" "$segment" && sync {wal_dir} || {{ rm -f "$new"; return 1; }}
+  fi
+  rm -f "$saved" || return 1
+done
+rm -f {aside}/{COMMITTED} {aside}/*.part "$new"
+rmdir {aside} && {{ rmdir "$(dirname {aside})" 2>/dev/null; return 0; }}"""
+
+    seconds = 120
+    """Allow for a segment of several hundred megabytes on a slow disk."""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return replace(facts, machine=replace(facts.machine, saved_segment=""))

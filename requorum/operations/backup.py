@@ -18,8 +18,7 @@ from requorum.changes.backup import (
     snapshot_change,
 )
 from requorum.changes.fetch import FetchTree
-from requorum.changes.files import RemoveFile
-from requorum.changes.rollback import RestoreFile
+from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.settings import ReloadSettings
 from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes, seconds_to_load
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file

@@ -8,10 +8,9 @@ from dataclasses import replace
 from requorum.changes import Change
 from requorum.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
 from requorum.changes.membership import DisarmNoSpace
-from requorum.changes.rollback import RestoreWal
 from requorum.changes.service import DisableEtcd, StallRestart, Start
 from requorum.changes.settings import EditSettings, ReloadSettings
-from requorum.changes.wal import Append, CommitWal, VerifyOnCopy
+from requorum.changes.wal import Append, CommitWal, RestoreWal, VerifyOnCopy
 from requorum.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
 from requorum.diagnosis.preflight.requirements import denied_directories, new_owner_of
 from requorum.etcd.config.editable import without_discovery

@@ -12,9 +12,8 @@ from requorum.changes import Change, ChangeFailedError
 from requorum.changes.backup import CopyTree, SaveSnapshot
 from requorum.changes.data_dir import MoveAside, MoveBack
 from requorum.changes.fetch import FetchTree
-from requorum.changes.files import RemoveFile
+from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.membership import AddMember, UpdatePeerUrls
-from requorum.changes.rollback import RestoreFile
 from requorum.platforms.ansible.changes import CopyLocalFile
 from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
 from requorum.procedures.v2.changes import BackUpV2

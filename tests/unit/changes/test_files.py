@@ -15,8 +15,7 @@ import pytest
 from requorum.changes import ChangeFailedError
 from requorum.changes.base import ChangeSequence
 from requorum.changes.data_dir import MoveAside
-from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, WriteFile
-from requorum.changes.rollback import RestoreFile
+from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, RestoreFile, WriteFile
 from requorum.etcd.config import env_file
 from requorum.facts import marker as markers
 from tests.unit.builders import conf, facts, name, parse_conf, recovery_marker

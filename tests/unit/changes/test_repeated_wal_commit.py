@@ -12,8 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.changes import Change, ChangeFailedError
-from requorum.changes.rollback import RestoreWal, wal_written_since
-from requorum.changes.wal import CommitWal
+from requorum.changes.wal import CommitWal, RestoreWal, wal_written_since
 from requorum.facts.machine import system as machine
 from requorum.facts.machine.system import Machine
 from requorum.operations.etcd import move_data_aside

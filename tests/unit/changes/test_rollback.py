@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import ChangeFailedError, rollback
-from requorum.changes.rollback import RestoreWal, wal_written_since
+from requorum.changes import ChangeFailedError, wal
 from requorum.changes.service import RunEtcd
+from requorum.changes.wal import RestoreWal, wal_written_since
 from requorum.facts.machine import system as machine
 from requorum.facts.machine.system import COMMITTED
 from tests.unit.builders import name
@@ -35,7 +35,7 @@ def record(body: bytes) -> bytes:
 @pytest.fixture
 def shell(monkeypatch: pytest.MonkeyPatch) -> LocalShell:
     """Return a shell that sees no etcd process, whatever else runs on this machine."""
-    monkeypatch.setattr(rollback, "IS_RUNNING", "etcd_lives() { return 1; }\n")
+    monkeypatch.setattr(wal, "IS_RUNNING", "etcd_lives() { return 1; }\n")
     return LocalShell()
 
 
@@ -134,7 +134,7 @@ def test_after_a_manual_restore_only_the_directory_is_removed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, exit_code: int
 ) -> None:
     """Requorum advises that restore before a manual start. The WAL is then left alone, even if etcd is running."""
-    monkeypatch.setattr(rollback, "IS_RUNNING", f"etcd_lives() {{ return {exit_code}; }}\n")
+    monkeypatch.setattr(wal, "IS_RUNNING", f"etcd_lives() {{ return {exit_code}; }}\n")
     log = Log(tmp_path, b"hard state")
     log.saved.rename(log.wal / SEGMENT)
     assert log.written_since() == ""
@@ -164,7 +164,7 @@ def test_a_commit_interrupted_before_the_replacement_is_cleaned_up(tmp_path: Pat
 
 
 def test_the_wal_is_not_restored_while_etcd_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rollback, "IS_RUNNING", "etcd_lives() { return 0; }\n")
+    monkeypatch.setattr(wal, "IS_RUNNING", "etcd_lives() { return 0; }\n")
     log = Log(tmp_path, b"hard state")
     with pytest.raises(ChangeFailedError, match="etcd is running"):
         log.change.do(LocalShell())

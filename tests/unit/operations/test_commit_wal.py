@@ -13,8 +13,7 @@ import pytest
 
 from requorum.changes import Change, ChangeFailedError
 from requorum.changes.backup import CopyTree
-from requorum.changes.rollback import RestoreWal
-from requorum.changes.wal import CommitWal, VerifyOnCopy
+from requorum.changes.wal import CommitWal, RestoreWal, VerifyOnCopy
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict.loss import Unread
 from requorum.diagnosis.verdict.survivor import candidates, describe_uncommitted, loss_if_forced

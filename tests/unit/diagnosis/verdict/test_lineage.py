@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.changes.rollback import RestoreWal
+from requorum.changes.wal import RestoreWal
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import (
     check_advertised_address,

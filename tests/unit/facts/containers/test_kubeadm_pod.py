@@ -10,7 +10,7 @@ import pytest
 
 from requorum.changes.backup import CopyConfiguration
 from requorum.changes.base import Change
-from requorum.changes.rollback import RestoreFile
+from requorum.changes.files import RestoreFile
 from requorum.changes.settings import EditSettings
 from requorum.etcd.config.manifest import with_force
 from requorum.facts.containers.pod_profile import KUBEADM

@@ -8,8 +8,7 @@ import pytest
 
 from requorum import operations
 from requorum.changes.data_dir import MoveBack
-from requorum.changes.files import RemoveFile
-from requorum.changes.rollback import RestoreFile
+from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.service import ReloadUnits, RunEtcd
 from requorum.diagnosis.verdict.unreachable import login_advice
 from requorum.etcd.config.unit import UnitSource
