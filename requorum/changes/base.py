@@ -68,6 +68,11 @@ class ChangeFailedError(Exception):
     """A change was attempted and did not take effect. The message contains the host's output."""
 
 
+def describe_failure(result: Result) -> str:
+    """Return a command's exit code, and the end of what may be recorded of its errors."""
+    return f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}"
+
+
 @dataclass(frozen=True)
 class Change(ABC):
     """One idempotent change on one host. Subclasses implement `describe`, `test` and `act`."""

@@ -14,12 +14,12 @@ from typing import TypeVar
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
-from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell
+from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell, describe_failure
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
-from requorum.remote.recording import recorded_command, recorded_errors
+from requorum.remote.recording import recorded_command
 from requorum.remote.testinfra import run_for_step
 from requorum.threads import start_daemon
 
@@ -166,9 +166,7 @@ class Executor:
         if result.exit == 0:
             self._record_result(change, "done")
         else:
-            self._record_result(
-                change, "failed", f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}"
-            )
+            self._record_result(change, "failed", describe_failure(result))
         return result
 
     def _require_open(self, change: Change) -> None:
@@ -207,7 +205,7 @@ class Executor:
         self._record_outcome(change, "planned")
 
     def _execute(self, change: Change) -> None:
-        was_needed = self._send(change, lambda shell: change.do(shell))
+        was_needed = self._send(change, change.do)
         self._record_result(change, "done" if was_needed else "held")
 
     def _send(self, change: Change, send: Callable[[Shell], _Reply]) -> _Reply:

@@ -6,8 +6,8 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.changes import sandbox, sandbox_queries
-from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, quote
+from requorum.changes import sandbox
+from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, describe_failure, quote
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
@@ -17,7 +17,6 @@ from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.system import COMMITTED, RAN
 from requorum.facts.state.wal_files import SHA256
 from requorum.remote import Remote
-from requorum.remote.recording import recorded_errors
 from requorum.remote.watch import with_watch
 
 
@@ -151,9 +150,9 @@ class VerifyOnCopy(Change):
     def act(self) -> str:
         data, wal = quote(self.data_dir), quote(self.wal_dir)
         needs_login = self.prediction is not None and self.prediction.needs_login
-        ask = sandbox_queries.ALL_KEYS
+        ask = sandbox.ALL_KEYS
         if isinstance(self.prediction, PendingWrites):
-            ask = sandbox_queries.changes_since(self.prediction.db.revision)
+            ask = sandbox.changes_since(self.prediction.db.revision)
         return f"""set -o pipefail
 queries=$(cat) || return 1
 {self.append.guard(self.wal_dir)}
@@ -180,14 +179,11 @@ cat "$scratch/answer" | {PACKED}"""
         """Run the test. Raises ChangeFailedError if the sandbox does not start, or its keys differ from the prediction."""
         if self.prediction is None:
             raise ChangeFailedError("There is no prediction to compare with.")
-        untouched = "The survivor's own data was not changed."
         queries = self.prediction.queries if isinstance(self.prediction, PendingWrites) else b""
         # The keys go to standard input, because the journal records commands.
         result = cast(Remote, shell).run(self.script(), seconds=self.seconds + 30, change=True, stdin=queries)
         if result.exit != 0:
-            raise ChangeFailedError(
-                f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}\n{untouched}"
-            )
+            raise sandbox.failure(describe_failure(result))
         try:
             output = unpacked(result.stdout)
             if isinstance(self.prediction, PendingWrites):
@@ -195,14 +191,12 @@ cat "$scratch/answer" | {PACKED}"""
             else:
                 differences = self.prediction.differences(*parse_pages(output))
         except DataError as error:
-            raise ChangeFailedError(f"The effect of the WAL cannot be predicted: {error}\n{untouched}") from None
+            raise sandbox.failure(f"The effect of the WAL cannot be predicted: {error}") from None
         except ValueError as error:
-            raise ChangeFailedError(f"The sandbox etcd's response cannot be parsed: {error}\n{untouched}") from None
+            raise sandbox.failure(f"The sandbox etcd's response cannot be parsed: {error}") from None
         if differences:
             details = "\n".join(differences)
-            raise ChangeFailedError(
-                f"The sandbox etcd's keys differ from the prediction from the WAL:\n{details}\n{untouched}"
-            )
+            raise sandbox.failure(f"The sandbox etcd's keys differ from the prediction from the WAL:\n{details}")
         return True
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from requorum.changes import Change
 from requorum.changes.data_dir import CreateDataDir, GiveDirectory, MoveAside, MoveBack
 from requorum.changes.membership import DisarmNoSpace
+from requorum.changes.put_back import PutBackCopy, PutBackOpenFiles
 from requorum.changes.service import DisableEtcd, StallRestart, Start
 from requorum.changes.settings import EditSettings, ReloadSettings
 from requorum.changes.wal import Append, CommitWal, RestoreWal, VerifyOnCopy
@@ -20,7 +21,8 @@ from requorum.etcd.storage.replayed import ExpectedState
 from requorum.etcd.storage.wal.segment import state_record
 from requorum.etcd.versions import Capabilities, capabilities
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.machine.system import ASIDE_PREFIX
+from requorum.facts.machine.process import Process
+from requorum.facts.machine.system import ASIDE_PREFIX, BACKUP_PREFIX, COPY_PREFIX
 from requorum.facts.state.api import Member
 from requorum.operations.backup import BackupPaths
 from requorum.runtimes.registry import runtime_of
@@ -321,6 +323,17 @@ def move_data_aside(facts: HostFacts, recovery: str) -> list[Change]:
     moves = [MoveAside(facts.name, source, to, needed=source == data_dir) for source, to in _moves(facts, recovery)]
     create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, data_dir, facts.unit.user or "root")]
     return [*create, *moves]
+
+
+def put_back(facts: HostFacts, source: Process | str, run: str) -> list[Change]:
+    """Put back deleted or misplaced data, from a process's open files or a directory. `run` names what is moved aside."""
+    conf = facts.conf
+    last = next((copy.data.last for copy in facts.nearby_data if copy.folder == source), None)
+    aside = f"{COPY_PREFIX}{last[1]}-{run}" if last else f"{BACKUP_PREFIX}replaced-{run}"
+    target = facts.name, conf.data_dir, conf.wal_dir, f"{conf.data_dir}/{aside}"
+    if isinstance(source, Process):
+        return [PutBackOpenFiles(*target, source.pid, source.started)]
+    return [*stop(facts), PutBackCopy(*target, source.removesuffix("/wal"))]
 
 
 def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Change]:

@@ -25,8 +25,8 @@ from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.facts.machine.process import Process
+from requorum.operations.etcd import put_back
 from requorum.operations.fence import fence_host
-from requorum.operations.put_back import put_back
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.confirm import FRESH_SECONDS, NotConfirmedError, ask
 from requorum.plugin.output.layout import labelled, wrap

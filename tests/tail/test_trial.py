@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.changes import ChangeFailedError, sandbox_queries
+from requorum.changes import ChangeFailedError, sandbox
 from requorum.changes.wal import VerifyOnCopy
 from requorum.engine.survey import member_data as fetch
 from requorum.etcd.storage.backend import read_image
@@ -107,8 +107,8 @@ def test_writes_under_the_corrupt_alarm_stay_refused(etcds: list[Etcd], tmp_path
 def test_after_a_compaction_every_key_is_compared_in_pages(
     etcds: list[Etcd], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    one_by_one = sandbox_queries.ALL_KEYS.replace(f"--limit={sandbox_queries.PAGE}", "--limit=1")
-    monkeypatch.setattr(sandbox_queries, "ALL_KEYS", one_by_one)
+    one_by_one = sandbox.ALL_KEYS.replace(f"--limit={sandbox.PAGE}", "--limit=1")
+    monkeypatch.setattr(sandbox, "ALL_KEYS", one_by_one)
     for etcd in etcds:
         right, wrong = trials(etcd, image(etcd, tmp_path / etcd.version, "compact"))
         assert isinstance(right.prediction, Prediction)

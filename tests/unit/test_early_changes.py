@@ -20,7 +20,7 @@ from requorum.engine.earlier_runs import read_earlier_flags
 from requorum.engine.run import Run
 from requorum.facts.machine.nearby_data import NearbyData
 from requorum.inventory.decisions import DecisionError, with_decisions
-from requorum.operations.put_back import put_back
+from requorum.operations.etcd import put_back
 from requorum.plugin.early_changes import find_sources, find_unfenced
 from requorum.problems import Problem
 from requorum.procedures.abort.rules import RollbackPlan

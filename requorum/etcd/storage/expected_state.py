@@ -169,7 +169,7 @@ def key_in(item: Any) -> tuple[bytes, Key]:
 
 
 def parse_pages(output: str) -> tuple[int, dict[bytes, Key]]:
-    """Return the revision and keys in the output of `sandbox_queries.ALL_KEYS`. Raises ValueError."""
+    """Return the revision and keys in the output of `sandbox.ALL_KEYS`. Raises ValueError."""
     keys: dict[bytes, Key] = {}
     try:
         first, *pages = output.splitlines()

@@ -62,7 +62,7 @@ class PendingWrites:
 
     @property
     def queries(self) -> bytes:
-        """The input of `sandbox_queries.changes_since`."""
+        """The input of `sandbox.changes_since`."""
         lines = [*(f"txn {one}" for one in self.reads), *(f"lease {one:x}" for one in self.asked_leases)]
         return "".join(f"{line}\n" for line in lines).encode()
 

@@ -13,8 +13,8 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.changes import sandbox, sandbox_queries
-from requorum.changes.base import Change, ChangeFailedError, Shell, quote
+from requorum.changes import sandbox
+from requorum.changes.base import Change, Shell, describe_failure, quote
 from requorum.changes.service import api_from_data
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
@@ -28,8 +28,6 @@ from requorum.procedures.restore.changes import at_stage, finish_staging
 from requorum.remote import Remote
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.watch import with_watch
-
-_UNTOUCHED = "The survivor's own data was not changed."
 
 _COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compacted' refusal || { cat refusal >&2; return 1; }"""
 """Makes etcd record a compaction. Revision 1 has no history to lose."""
@@ -113,7 +111,7 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
                 db, marks = self._prepare_copy(shell, db, base, flags)
                 flags = ""
         except DataError as error:
-            raise ChangeFailedError(f"The copy of the database cannot be bumped: {error}.\n{_UNTOUCHED}") from None
+            raise sandbox.failure(f"The copy of the database cannot be bumped: {error}.") from None
         revision = max(db.revision, self.record.revision) + self.record.bump
         parts = [
             _require_flushed(db),
@@ -153,14 +151,13 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
         script = f"#: {title}\n" + with_watch(f"{TOOL}\nset -o pipefail\n{paths}\nact() {{\n{body}\n}}\nact\n")
         result = shell.run(filtered(script, recorded_errors), seconds=self.seconds + 30, change=True)
         if result.exit != 0:
-            error = recorded_errors(result.stderr).strip()[-2000:]
-            raise ChangeFailedError(f"exit {result.exit}: {error}\n{_UNTOUCHED}")
+            raise sandbox.failure(describe_failure(result))
 
     def _in_sandbox(self, db: Db, query: str, flags: str = "") -> str:
         """Return shell code that runs etcd on the copy until a query has succeeded. The default quota must not apply."""
         tls_if = '[ -z "$etcd_login" ]' if db.auth_enabled else "false"
         return f"""{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
-ask() {{{sandbox_queries.CONNECT}
+ask() {{{sandbox.CONNECT}
 read_revision || return 1
 {query}
 }}
