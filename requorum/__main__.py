@@ -3,7 +3,7 @@
 import sys
 
 from requorum.cli import main
-from requorum.invocation import MODULE
+from requorum.request import MODULE
 
 if __name__ == "__main__":
     sys.exit(main(program=MODULE))

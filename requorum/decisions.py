@@ -7,23 +7,14 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 from fractions import Fraction
+from typing import Any
 
-FLAGS = {
-    "lost": ("HOST", "declare this host, or a member without one, lost"),
-    "survivor": ("HOST", "keep this host's data"),
-    "accept-loss": ("", "give up writes that the survivor or snapshot lacks"),
-    "accept-failover": ("", "let Patroni promote a node that may lack data"),
-    "accept-no-auth": ("", "let a rescue turn authentication off"),
-    "accept-difference": ("KIND", "continue after this comparison of keys has failed"),
-    "fence": ("", "if refused, still fence emptied and removed members"),
-    "replace": ("HOST", "replace this host's member; may be repeated"),
-    "quota": ("SIZE", "raise etcd's quota to this size, such as 8GiB"),
-}
-"""For each flag, the name of its value, if it takes one, and its help."""
+from requorum.options import DECISIONS
 
 DIFFERENCES = ("v3", "v2", "v2-memory", "bump")
 """The comparisons that `--accept-difference` can name. Accepting one says nothing about the others."""
 
+_FIELDS = {option.flag: option.attribute for option in DECISIONS} | {"--accept-difference": "differences"}
 _SIZE = re.compile(r"([0-9]{1,19}(?:\.[0-9]{1,9})?) ?(?:([KMGT])(I?B?)|B?)")
 _UNITS = {"GiB": 2**30, "GB": 10**9, "MiB": 2**20, "MB": 10**6, "": 1}
 
@@ -52,50 +43,48 @@ class Decisions:
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:
         """Return the decisions with these `flags`. A flag that this version does not know decides nothing."""
-        pairs = [flag.partition(" ")[::2] for flag in flags]
-        last = dict(pairs)
-        return cls(
-            lost=tuple(value for name, value in pairs if name == "--lost"),
-            survivor=last.get("--survivor", ""),
-            accept_loss="--accept-loss" in last,
-            accept_failover="--accept-failover" in last,
-            replace=tuple(value for name, value in pairs if name == "--replace"),
-            differences=tuple(value for name, value in pairs if name == "--accept-difference"),
-            accept_no_auth="--accept-no-auth" in last,
-            fence="--fence" in last,
-            quota=parse_size(last.get("--quota", "")),
-        )
+        found: dict[str, Any] = {}
+        for flag, _, value in (one.partition(" ") for one in flags):
+            match getattr(UNDECIDED, name := _FIELDS.get(flag, ""), None):
+                case bool():
+                    found[name] = True
+                case tuple():
+                    found[name] = (*found.get(name, ()), value)
+                case str():
+                    found[name] = value
+                case int():
+                    found[name] = parse_size(value)
+        return cls(**found)
 
     @property
     def flags(self) -> tuple[str, ...]:
         """Each flag with its value, such as `--lost etcd-1`. Journals, plans and markers store this form."""
-        return (
-            *(f"--lost {name}" for name in self.lost),
-            *([f"--survivor {self.survivor}"] if self.survivor else []),
-            *(["--accept-loss"] if self.accept_loss else []),
-            *(["--accept-failover"] if self.accept_failover else []),
-            *(["--accept-no-auth"] if self.accept_no_auth else []),
-            *(f"--accept-difference {kind}" for kind in self.differences),
-            *(["--fence"] if self.fence else []),
-            *(f"--replace {name}" for name in self.replace),
-            *([f"--quota {_format_size(self.quota)}"] if self.quota else []),
-        )
+        found = []
+        for flag, name in _FIELDS.items():
+            if not (value := getattr(self, name)):
+                continue
+            match getattr(UNDECIDED, name):
+                case bool():
+                    found.append(flag)
+                case tuple():
+                    found += [f"{flag} {one}" for one in value]
+                case str():
+                    found.append(f"{flag} {value}")
+                case int():
+                    found.append(f"{flag} {_format_size(value)}")
+        return tuple(found)
 
     def __or__(self, later: Decisions) -> Decisions:
         """Return both sets of decisions. The later one wins where they contradict each other."""
-        is_dropped = self.survivor in (*later.lost, *later.replace)
-        survivor = later.survivor or ("" if is_dropped else self.survivor)
-        return Decisions(
-            lost=tuple(sorted({*self.lost, *later.lost} - {survivor})),
-            survivor=survivor,
-            accept_loss=self.accept_loss or later.accept_loss,
-            replace=tuple(sorted({*self.replace, *later.replace} - {survivor})),
-            accept_failover=self.accept_failover or later.accept_failover,
-            differences=tuple(sorted({*self.differences, *later.differences})),
-            accept_no_auth=self.accept_no_auth or later.accept_no_auth,
-            fence=self.fence or later.fence,
-            quota=later.quota or self.quota,
-        )
+        both: dict[str, Any] = {}
+        for name in _FIELDS.values():
+            old, new = getattr(self, name), getattr(later, name)
+            both[name] = tuple(sorted({*old, *new})) if getattr(UNDECIDED, name) == () else new or old
+        if not later.survivor and self.survivor in (*later.lost, *later.replace):
+            both["survivor"] = ""
+        for name in ("lost", "replace"):
+            both[name] = tuple(host for host in both[name] if host != both["survivor"])
+        return Decisions(**both)
 
     def __bool__(self) -> bool:
         return bool(self.flags)

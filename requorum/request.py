@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
+import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import PurePath
 
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.options import FORKS, MODES, OPTIONS
 
-OPTIONS = {
-    "undelete": ("PREFIX", "bring back the deleted keys with this prefix"),
-    "undelete-namespace": ("NAME", "bring back this Kubernetes namespace"),
-    "from-revision": ("N", "take those keys from revision N"),
-    "from-backup": ("BACKUP", "take those keys from this snapshot or backup"),
-}
+COMMAND = ("requorum",)
+MODULE = ("python", "-m", "requorum")
+KEY_FILE = "KEY_FILE"
+"""What a command has in place of a private key's path that is not known."""
+UNDELETE_OPTIONS = ("undelete", "undelete-namespace", "from-revision", "from-backup")
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +31,9 @@ class UndeleteRequest:
     def arguments(self) -> list[str]:
         """The words of the command line."""
         values = self.prefixes, self.namespaces, [str(self.revision or "")], [self.backup]
-        pairs = ((f"--{name}", one) for name, given in zip(OPTIONS, values, strict=True) for one in given if one)
+        pairs = (
+            (f"--{name}", one) for name, given in zip(UNDELETE_OPTIONS, values, strict=True) for one in given if one
+        )
         return [word for pair in pairs for word in (["=".join(pair)] if pair[1].startswith("-") else pair)]
 
     @property
@@ -53,6 +59,62 @@ class Request:
     to_revision: str = ""
     """The revision to replay to: a number, `LATEST`, or `RESCUE` for --rescue."""
     undelete: UndeleteRequest | None = None
+    restore_as_typed: str = ""
+    """What advised commands repeat in place of `restore`, even in an abort."""
+    identities: tuple[str, ...] = ()
+    inventory: str = ""
+    """The path as it was typed."""
+    reports: str = ""
+    reason: str = ""
+    confirm: str = ""
+    break_lock: str = ""
+    plan_file: str | None = None
+    forks: int = FORKS
+    ask_pass: bool = False
+    ask_become_pass: bool = False
+    allow_untested_version: bool = False
+    typed: tuple[str, ...] = ()
+    """The command line of `requorum`, which begins with `COMMAND` or `MODULE`. Empty if the operator typed `pytest`."""
+
+    @property
+    def inherited_arguments(self) -> list[str]:
+        """The options that every other command on the same cluster needs too."""
+        words = []
+        for option in OPTIONS.values():
+            if option.is_inherited and (value := getattr(self, option.attribute)):
+                words += [option.flag, str(value)] if option.value else [option.flag]
+        return words
+
+    def command(self, mode: str) -> str:
+        """Return the command that makes this request in a mode, in the form that the operator typed."""
+        ours, pytests = MODES[mode]
+        program = program_of(self.typed)
+        words = [*program, *ours] if program else ["pytest", *pytests]
+        if self.inventory:
+            words += ["-i" if program else "--inventory", self.inventory, *self.inherited_arguments]
+        if mode not in ("checks", "abort"):
+            if self.restore:
+                words += ["--restore", self.restore]
+            if self.to_revision:
+                words += ["--rescue"] if self.to_revision == "rescue" else ["--to-revision", self.to_revision]
+            words += self.undelete.arguments if self.undelete else []
+            words += identity_arguments(self.identities)
+        return shlex.join(words) if mode == "checks" else f"{shlex.join(words)} {self.decisions}".rstrip()
+
+
+def program_of(argv: Sequence[str]) -> tuple[str, ...]:
+    """Return the words that start `requorum` in a command line; none if it is pytest's."""
+    return next((words for words in (COMMAND, MODULE) if tuple(argv[: len(words)]) == words), ())
+
+
+def key_file(path: str) -> str:
+    """Return how an advised command names a value of --identity. The path of `<(...)` ends with this process."""
+    return KEY_FILE if re.fullmatch(r"/dev/stdin|(?:/dev|/proc/\w+)/fd/\d+", path) else path
+
+
+def identity_arguments(paths: Sequence[str | PurePath]) -> list[str]:
+    """Return the words that give these private keys to an advised command."""
+    return [word for path in paths for word in ("--identity", key_file(str(path)))]
 
 
 def quote_key(key: bytes, limit: int = 200) -> str:

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
-from requorum import invocation, progress
+from requorum import progress
 from requorum.backups.decryption import DamagedError, IdentityError, decrypt, load_identities
 from requorum.backups.format import Backup, BackupError, Folder, read_backup
 from requorum.backups.snapshot_file import ANOTHER_COPY, SnapshotError, unreadable
@@ -24,6 +24,7 @@ from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
+from requorum.request import KEY_FILE
 
 AGE_MAGIC = b"age-encryption.org/"
 _BLOCK = 1 << 20
@@ -107,7 +108,7 @@ def _decrypt(source: IO[bytes], file: IO[bytes], label: str, keys: Sequence[Path
     except DamagedError as error:
         raise SnapshotError(Problem("snapshot-damaged", "", f"{label} is damaged: {error}.", ANOTHER_COPY)) from None
     except IdentityError as error:
-        remedy = f"Name the file with the private key: `--identity {invocation.KEY_FILE}`."
+        remedy = f"Name the file with the private key: `--identity {KEY_FILE}`."
         if recipients:
             remedy += " It must belong to one of these public keys:"
             remedy += "".join(f"\n  {printable(one)}" for one in recipients)

@@ -25,6 +25,7 @@ from requorum.cli import (
     verify,
 )
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
+from requorum.request import COMMAND, Request
 
 COMMANDS = {
     "init": init,
@@ -71,7 +72,7 @@ def build_parser() -> Parser:
     return parser
 
 
-def main(arguments: Sequence[str] | None = None, program: Sequence[str] = invocation.COMMAND) -> int:
+def main(arguments: Sequence[str] | None = None, program: Sequence[str] = COMMAND) -> int:
     """Run the command and return its exit code.
 
     Args:
@@ -108,7 +109,7 @@ def _run(words: list[str], program: Sequence[str], document: json_output.Documen
             "\n       Options for pytest go after `--`." if "pytest_arguments" in args and unknown[0][:1] == "-" else ""
         )
         args.parser.error(f"unrecognized arguments: {' '.join(unknown)}{hint}")
-    with invocation.remembering([*program, *words]):
+    with invocation.remembering(Request(typed=(*program, *words))):
         try:
             return int(args.run(args))
         except KeyboardInterrupt:

@@ -58,8 +58,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         help="encrypt to this age or SSH public key, besides backup.encrypt_to (repeatable)",
     )
     add("--keep", metavar="N", type=count_of("backups"), help="then remove all but this cluster's newest N backups")
-    add("--ask-pass", action="store_true", help="ask for the SSH password")
-    add("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    parser.add_options("ask-pass", "ask-become-pass")
     add_option(parser)
 
 

@@ -7,8 +7,10 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from requorum import invocation
 from requorum.cli.parser import path_argument
 from requorum.parsing.location import Location, is_url, parse_location
+from requorum.request import Request
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -18,7 +20,6 @@ FAILED, REFUSED = 1, 6
 
 def load_cluster(args: argparse.Namespace, noun: str, unchanged: str) -> Inventory | None:
     """Load the inventory and ask for passwords. If that fails, print the error and `unchanged`, and return None."""
-    from requorum import invocation
     from requorum.inventory import InventoryError, find_misplaced, load
     from requorum.remote import credentials
     from requorum.remote.etcd_login import collect_passwords
@@ -28,9 +29,14 @@ def load_cluster(args: argparse.Namespace, noun: str, unchanged: str) -> Invento
         args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
     if len(args.inventory) > 1:
         args.parser.error(f"A {noun} is of one cluster. Run the command once for each inventory.")
-    options = ["--reports", str(args.reports)] if getattr(args, "reports", None) else []
-    options += ["--ask-pass"] * args.ask_pass + ["--ask-become-pass"] * args.ask_become_pass
-    invocation.remember_cluster(str(args.inventory[0]), options)
+    request = Request(
+        inventory=str(args.inventory[0]),
+        reports=str(getattr(args, "reports", None) or ""),
+        ask_pass=args.ask_pass,
+        ask_become_pass=args.ask_become_pass,
+        typed=invocation.current().typed,
+    )
+    invocation.remember(request)
     try:
         credentials.collect(ask_pass=args.ask_pass, ask_become_pass=args.ask_become_pass)
         inventory = load(args.inventory[0])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
@@ -49,10 +50,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("--prefix", default="", help="count only the keys that begin with this")
     add("--limit", metavar="N", type=count_of("deletions"), default=10, help="show up to N deletions (default: 10)")
     add("--restore", metavar="SNAPSHOT", type=_snapshot, help="begin at this file, HOST:PATH, backup or s3:// URL")
-    add("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
+    parser.add_options("identity")
     add("--reports", metavar="DIR", type=path_argument, help="where earlier runs are (default: ./reports)")
-    add("--ask-pass", action="store_true", help="ask for the SSH password")
-    add("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    parser.add_options("ask-pass", "ask-become-pass")
     add_option(parser)
 
 
@@ -96,8 +96,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.salvage.inputs import open_inputs
 
     snapshot = str(args.restore or "")
-    invocation.remember_snapshot(snapshot)
-    invocation.remember_identities(identities)
+    invocation.remember(replace(invocation.current(), restore=snapshot, identities=tuple(map(str, identities))))
     advice = RECOVERY if inventory else advice_for(args.paths, _unused_name(), identities)
     signals.install_handlers()
     try:

@@ -42,8 +42,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("-u", "--user", metavar="USER", help="the SSH user for all hosts")
     add("--identity-file", metavar="FILE", type=path_argument, help="the SSH private key for all hosts")
     add("--known-hosts", metavar="FILE", type=path_argument, help="the file with the hosts' keys")
-    add("--ask-pass", action="store_true", help="ask for the SSH password")
-    add("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    parser.add_options("ask-pass", "ask-become-pass")
     add("--no-connect", action="store_true", help="contact no host; infer sudo from the user")
 
 

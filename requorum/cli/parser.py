@@ -7,6 +7,8 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
+from requorum.options import OPTIONS
+
 INTERRUPTED = 2
 USAGE_ERROR = 4
 """The exit code for a wrong command line or inventory. It is pytest's; argparse's own 2 means an interrupted run."""
@@ -17,6 +19,11 @@ class Parser(argparse.ArgumentParser):
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter, "allow_abbrev": False, **settings})
+
+    def add_options(self, *names: str) -> None:
+        """Add options that mean here what they mean in a run."""
+        for name in names:
+            self.add_argument(OPTIONS[name].flag, **OPTIONS[name].settings)
 
     def error(self, message: str) -> NoReturn:
         """Print the error and where to find help, and exit."""

@@ -13,35 +13,11 @@ from requorum import bundle
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Subparsers, path_argument
-from requorum.decisions import FLAGS
 from requorum.imports import quick_imports
-from requorum.request import OPTIONS
+from requorum.options import MODES, OPTIONS, Option
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
-_VALUES = (
-    "confirm",
-    "break-lock",
-    "reports",
-    "numprocesses",
-    "plan-file",
-    "reason",
-    "alluredir",
-    "restore",
-    "to-revision",
-    "forks",
-)
-_FLAGS = (
-    "preconditions",
-    "rescue",
-    "ask-pass",
-    "ask-become-pass",
-    "allow-untested-version",
-    *(name for name, (metavar, _) in FLAGS.items() if not metavar),
-)
-_LISTS = ("identity", *OPTIONS, *(name for name, (metavar, _) in FLAGS.items() if metavar))
-
-
 _HELP = {
     "check": """\
 check health and recoverability; changes nothing
@@ -86,9 +62,6 @@ Asks before the first change.
 }
 """Three paragraphs for each subcommand: its line in the list of commands, its description, and its examples."""
 
-_TESTS = {"check": ["checks"], "plan": ["runbook", "--plan"], "recover": ["runbook"], "abort": ["runbook", "--abort"]}
-"""The directory that each subcommand gives to pytest, and the option that selects its mode."""
-
 
 def add_parser(subparsers: Subparsers, name: str) -> None:
     """Add one of the subcommands."""
@@ -101,67 +74,34 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         description=details,
         epilog=f"examples:\n{examples}",
     )
+    options = {option.name: option for option in OPTIONS.values() if option.is_accepted_by(name)}
+    decisions = parser.add_argument_group("decisions")
+
+    def add(option: Option) -> None:
+        hidden = {} if name in option.listed.split() else {"help": argparse.SUPPRESS}
+        (decisions if option.is_decision else parser).add_argument(option.flag, **option.settings | hidden)
+
+    inventory = options.pop("inventory").settings
     if several:
-        text = "the clusters' inventories, or directories of them"
-        parser.add_argument("-i", "--inventory", action="extend", nargs="+", metavar="FILE", help=text)
-        parser.add_argument("--forks", metavar="N", type=int, help="check up to N clusters at once (default: 16)")
+        inventory.update(action="extend", nargs="+", help="the clusters' inventories, or directories of them")
+    parser.add_argument("-i", "--inventory", **inventory)
+    if several:
+        add(options.pop("forks"))
         parser.add_argument("--prometheus", metavar="FILE", type=_metrics_file, help="write metrics for node_exporter")
         text = "keep the reports of only the newest N checks"
         parser.add_argument("--keep", metavar="N", type=count_of("checks"), help=text)
-    else:
-        parser.add_argument("-i", "--inventory", action="append", metavar="FILE", help="the cluster's inventory")
-    parser.add_argument("--reports", metavar="DIR", help="where to write reports (default: ./reports)")
-    parser.add_argument("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
+    add(options.pop("reports"))
+    add(options.pop("reason"))
     parser.add_argument("--alluredir", metavar="DIR", help="also write the Allure results to this directory")
     parser.add_argument(
         "-n", dest="numprocesses", metavar="N", type=_workers, help="work on up to N hosts at once, where that is safe"
     )
     parser.add_argument("-v", "--verbose", action="count", default=0, help="list every step, host and change")
     json_output.add_option(parser)
-    parser.add_argument("--ask-pass", action="store_true", help="ask for the SSH password")
-    parser.add_argument("--ask-become-pass", action="store_true", help="ask for the sudo password")
-    parser.add_argument(
-        "--allow-untested-version",
-        action="store_true",
-        help=argparse.SUPPRESS if name == "recover" else "allow changes to an etcd newer than those rehearsed",
-    )
-    if name == "recover":
-        parser.add_argument("--preconditions", action="store_true", help="only check the preconditions; change nothing")
-        parser.add_argument(
-            "--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan"
-        )
-    if name != "check":
-        # An abort accepts these unlisted, so that only the subcommand of a restore's command must be edited.
-        text = "restore this file, HOST:PATH, backup or s3:// URL"
-        parser.add_argument("--restore", metavar="SNAPSHOT", help=argparse.SUPPRESS if name == "abort" else text)
-        text = argparse.SUPPRESS if name == "abort" else "decrypt backups with this private key"
-        parser.add_argument("--identity", action="append", metavar="FILE", help=text)
-        text = "replay the WAL up to revision N, or to `latest`"
-        parser.add_argument("--to-revision", metavar="N", help=argparse.SUPPRESS if name == "abort" else text)
-        text = "read lost keys from the database's pages"
-        parser.add_argument("--rescue", action="store_true", help=argparse.SUPPRESS if name == "abort" else text)
-        for option, (metavar, text) in OPTIONS.items():
-            shown = argparse.SUPPRESS if name == "abort" else text
-            parser.add_argument(f"--{option}", action="append", metavar=metavar, help=shown)
-    rare = ("accept-difference", "accept-failover", "accept-no-auth", "fence")  # A refusal prints these.
-    common = tuple(flag for flag in FLAGS if flag not in rare)
-    _add_decisions(parser, listed={"check": (), "abort": ("lost", "fence")}.get(name, common))
-    if name in ("recover", "abort"):
-        parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
-        text = argparse.SUPPRESS if name == "recover" else "break the host locks of a run whose machine is dead"
-        parser.add_argument("--break-lock", metavar="RUN", help=text)  # A refusal prints this too.
-    parser.set_defaults(pytest_arguments=[], tests=_TESTS[name], prometheus=None, keep=None)
-
-
-def _add_decisions(parser: argparse.ArgumentParser, listed: tuple[str, ...]) -> None:
-    """Add the flags. Every subcommand accepts all of them, so that advice to rerun with one always works."""
-    group = parser.add_argument_group("decisions")
-    for name, (metavar, text) in FLAGS.items():
-        shown = text if name in listed else argparse.SUPPRESS
-        if metavar:
-            group.add_argument(f"--{name}", action="append", metavar=metavar, help=shown)
-        else:
-            group.add_argument(f"--{name}", action="store_true", help=shown)
+    for option in options.values():
+        add(option)
+    tests = next(pytests for ours, pytests in MODES.values() if ours == (name,))
+    parser.set_defaults(pytest_arguments=[], tests=tests, prometheus=None, keep=None)
 
 
 def _workers(text: str) -> str:
@@ -179,7 +119,8 @@ def _metrics_file(text: str) -> Path:
 
 def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:
     """Return pytest's command line. Naming the configuration file keeps pytest from looking for another project's."""
-    given = {name: getattr(args, name.replace("-", "_"), None) for name in (*_VALUES, *_LISTS, *_FLAGS)}
+    ours = ((one, value) for one in OPTIONS.values() if one.name != "inventory" for value in one.values_in(args))
+    pytests = {"--numprocesses": args.numprocesses, "--alluredir": args.alluredir}
     return [
         str(bundle.ROOT / directory),
         f"--config-file={bundle.ROOT / 'pytest.ini'}",
@@ -187,9 +128,8 @@ def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> li
         *(word for plugin in _PLUGINS for word in ("-p", plugin)),
         *mode,
         *(f"--inventory={os.path.expanduser(path)}" for path in args.inventory),
-        *(f"--{name}={given[name]}" for name in _VALUES if given[name] is not None),
-        *(f"--{name}={value}" for name in _LISTS for value in given[name] or ()),
-        *(f"--{name}" for name in _FLAGS if given[name]),
+        *(f"{option.flag}={value}" if option.value else option.flag for option, value in ours),
+        *(f"{flag}={value}" for flag, value in pytests.items() if value is not None),
         *["-v"] * args.verbose,
         *args.pytest_arguments,
     ]

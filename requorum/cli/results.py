@@ -50,7 +50,7 @@ def run_and_deliver(args: argparse.Namespace, run: Callable[[list[object]], int]
         raise
     finally:
         entries = observer.entries(args.inventory, code)
-        if args.json and args.tests == ["checks"]:
+        if args.json and args.tests == ("checks/",):
             clusters = [{**_describe(entry), **_describe_status(entry)} for entry in entries]
             args.document["clusters"] = clusters
             for field in ("codes", "next"):

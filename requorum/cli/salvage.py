@@ -15,9 +15,10 @@ from requorum import invocation
 from requorum.cli.cluster import FAILED, REFUSED, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
-from requorum.decisions import FLAGS, Decisions
+from requorum.decisions import Decisions
 from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.utf8 import printable
+from requorum.request import identity_arguments
 
 if TYPE_CHECKING:
     from requorum.problems import Problem
@@ -53,7 +54,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
     add("paths", nargs="+", metavar="PATH", type=path_argument, help="the files to read")
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
-    add("--rescue", action="store_true", help="read lost keys from the database's pages")
+    parser.add_options("rescue")
     add(
         "--prefer",
         metavar="PATH",
@@ -62,9 +63,9 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         help="break a tie between members with this one",
     )
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
-    add("--accept-no-auth", action="store_true", help=FLAGS["accept-no-auth"][1])
+    parser.add_options("accept-no-auth")
     add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay and try with this etcd (default: from PATH)")
-    add("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
+    parser.add_options("identity")
     add_option(parser)
 
 
@@ -145,7 +146,7 @@ def advice_for(
     """Return the advice whose commands salvage these paths."""
     from requorum.salvage.advice import PathAdvice
 
-    keys = [word for path in identities for word in ("--identity", invocation.key_file(str(path)))]
+    keys = identity_arguments(identities)
     options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
     return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *options])
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from pluggy import PluggyTeardownRaisedWarning
 
+from requorum import invocation
 from requorum.audit.journal.records import Mode
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
@@ -25,20 +26,22 @@ from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
 from requorum.plugin.state import RUN
+from requorum.request import Request
 
 NAME = "requorum-steps"
 
 
-def start_controller(config: pytest.Config, mode: Mode, inventory: Inventory) -> None:
+def start_controller(config: pytest.Config, mode: Mode, request: Request, inventory: Inventory) -> None:
     """Make this process lead a run. Raises UsageError."""
-    plan_approval.load(config, inventory)
+    invocation.remember(request)
+    plan_approval.load(config, request.plan_file, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
     sites = _load_sites(config, mode, inventory)
-    passwords.prepare(config, [inventory])
+    passwords.prepare(config, request, [inventory])
     # In the default location, pytest first deletes what earlier sessions left. That can delay the verdict by minutes.
     config.option.basetemp = config.option.basetemp or str(options.private_directory(config) / "workers")
-    _activate(config, Controller(config, mode, inventory), sites)
+    _activate(config, Controller(config, mode, request, inventory), sites)
 
 
 def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
@@ -53,6 +56,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     progress_hooks.send_to_controller(config)
     # Safe to unpickle: our own controller has just sent it through a private pipe.
     run = pickle.loads(pickled)
+    invocation.remember(run.request)
     wal_cache.inherit(workerinput.pop(WAL_KEY))
     alluredir.take_over(config)
     if run.changes:
@@ -65,6 +69,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
 def start_simulation(config: pytest.Config) -> None:
     """Take over the run that the parent process wants simulated."""
     run = plan_simulation.receive(config)
+    invocation.remember(run.request)
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
 
 

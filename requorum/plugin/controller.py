@@ -67,11 +67,10 @@ may take longer; the refusal then names its run.
 class Controller(StepRunner):
     """The plugin of the leading process: the only process, or xdist's controller."""
 
-    def __init__(self, config: pytest.Config, mode: Mode, inventory: Inventory) -> None:
+    def __init__(self, config: pytest.Config, mode: Mode, request: Request, inventory: Inventory) -> None:
         # `--collect-only` is not a run, so it leaves no directory.
         reports = options.private_directory(config) if config.option.collectonly else options.reports_of(config)
-        undelete = options.undelete_of(config)
-        platforms = platforms_for(inventory, is_undelete=bool(undelete))
+        platforms = platforms_for(inventory, is_undelete=bool(request.undelete))
         try:
             run = new_run(mode, inventory, reports, invocation.typed(), platforms)
         except OSError as error:
@@ -79,7 +78,7 @@ class Controller(StepRunner):
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
                 f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
-        run.request = Request(inventory.decisions, options.snapshot_of(config), options.revision_of(config), undelete)
+        run.request = request
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write
@@ -154,8 +153,8 @@ class Controller(StepRunner):
 
     def _prepare(self) -> None:
         run, option = self.run, self._config.option
-        may_change, breaking = run.changes and not option.collectonly, option.break_lock or ""
-        run.begin(option.reason or "")
+        may_change, breaking = run.changes and not option.collectonly, run.request.break_lock
+        run.begin(run.request.reason)
         if may_change:
             run.take_lock(seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
@@ -180,9 +179,9 @@ class Controller(StepRunner):
                 unlocked = f"No reachable host is locked, by run {breaking} or any other."
                 self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
         if note := untested_version_note(run):
-            if may_change and run.acts and not option.allow_untested_version:
+            if may_change and run.acts and not run.request.allow_untested_version:
                 raise NotConfirmedError(note, UNTESTED_ADVICE)
-            needs = () if option.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
+            needs = () if run.request.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
             self._write(labelled("untested", note, *needs), "bold")
         if self.mode == "plan" and run.acts:
             self._plan_summary = plan_summary(run, is_brief=self._is_brief)  # before the steps change the model
@@ -197,7 +196,7 @@ class Controller(StepRunner):
 
     def _change_early(self, change: EarlyChange, breaking: str) -> None:
         refuse_if_locked(self.run, breaking)
-        if (note := untested_version_note(self.run)) and not self._config.option.allow_untested_version:
+        if (note := untested_version_note(self.run)) and not self.run.request.allow_untested_version:
             raise NotConfirmedError(note, UNTESTED_ADVICE)
         change(self.run, self._config, self._write, breaking)
         with reporting_progress(self.run, self._write, self._status):

@@ -14,7 +14,6 @@ from requorum.plugin.plans import simulation as plan_simulation
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add Requorum's options."""
     options.add_options(parser)
 
 
@@ -38,15 +37,15 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     """Check the command line and activate the plugin, or leave pytest as it is."""
-    workerinput, request = getattr(config, "workerinput", None), None
+    workerinput, asked = getattr(config, "workerinput", None), None
     if workerinput is None and not plan_simulation.is_child() and (where := options.place(config)) != "elsewhere":
-        request = options.mode_of(config, where), options.inventory_of(config)
+        asked = options.mode_of(config, where), *options.request_of(config)
     with quick_imports():
         from requorum.plugin import activation, fixtures
 
     config.pluginmanager.register(fixtures)
-    if request is not None:
-        activation.start_controller(config, *request)
+    if asked is not None:
+        activation.start_controller(config, *asked)
     elif workerinput is not None:
         activation.start_worker(config, workerinput)
     elif plan_simulation.is_child():

@@ -10,22 +10,24 @@ import re
 import shutil
 import sys
 import tempfile
+from dataclasses import fields, replace
 from pathlib import Path
-from typing import Literal
+from typing import Literal, cast
 
 import pytest
 
 from requorum import bundle, invocation
 from requorum.audit.journal.records import Mode
-from requorum.decisions import DIFFERENCES, FLAGS, Decisions, parse_size
+from requorum.decisions import DIFFERENCES, Decisions, parse_size
 from requorum.etcd.snapshot import LATEST, RESCUE
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
+from requorum.options import DECISIONS, MODE_FLAGS, OPTIONS
 from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.location import parse_location
 from requorum.plugin.output.layout import wrap
-from requorum.request import OPTIONS, UndeleteRequest
+from requorum.request import UNDELETE_OPTIONS, Request, UndeleteRequest
 
 PROJECT = bundle.ROOT
 """The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""
@@ -34,8 +36,6 @@ RUNBOOK, CHECKS = PROJECT / "runbook", PROJECT / "checks"
 
 IN_FLEET = pytest.StashKey[bool]()
 """Set in the process that checks one of several clusters."""
-FORKS = 16
-"""How many clusters are checked at once by default."""
 
 _SUBSETS = {
     "keyword": "-k", "markexpr": "-m", "deselect": "--deselect", "ignore": "--ignore", "ignore_glob": "--ignore-glob",
@@ -62,10 +62,6 @@ _REFUSED = {
     "pastebin": ("--pastebin", "It would publish the names and addresses of your hosts."),
 }
 """Options that are refused in every mode, each with the reason."""
-_MODE_FLAGS: dict[str, Mode] = {"--preconditions": "preconditions", "--plan": "plan", "--abort": "abort"}
-"""Requorum's options that select a mode."""
-_VALUES = ("inventory", "confirm", "break-lock", "reports", "plan-file", "reason", "restore", "to-revision", "identity")
-"""Requorum's options that take a value."""
 _OUTPUT_FILES = {"xmlpath": "--junit-xml", "log_file": "--log-file"}
 """Options that name a file for pytest to write, in some cases only after the last step."""
 _REQUIRED_PLUGINS = (
@@ -83,52 +79,10 @@ def usage_error(*messages: str) -> pytest.UsageError:
 
 
 def add_options(parser: pytest.Parser) -> None:
-    """Add Requorum's options."""
     group = parser.getgroup("requorum", "Requorum: recover an etcd cluster that has lost quorum")
-    group.addoption(
-        "--inventory", action="append", metavar="FILE", help="the file that describes the cluster; see inventories/"
-    )
-    group.addoption(
-        "--preconditions", action="store_true", help="check the preconditions of every step; change nothing"
-    )
-    group.addoption(
-        "--plan",
-        action="store_true",
-        help="show every step, host and change in order (-v: with file contents); change nothing",
-    )
-    group.addoption(
-        "--abort",
-        action="store_true",
-        help="roll back an unfinished recovery, if it has not passed the point of no return",
-    )
-    group.addoption(
-        "--restore",
-        metavar="SNAPSHOT",
-        help="restore the cluster from this snapshot: a file, HOST:PATH, a backup directory or an s3:// URL",
-    )
-    group.addoption("--identity", action="append", metavar="FILE", help="decrypt backups with this private key")
-    group.addoption(
-        "--to-revision", metavar="N|latest", help="rebuild the cluster at this revision, by replaying a member's WAL"
-    )
-    group.addoption("--rescue", action="store_true", default=None, help="read lost keys from the database's pages")
-    for name, (metavar, text) in (OPTIONS | FLAGS).items():
-        if metavar:
-            group.addoption(f"--{name}", action="append", metavar=metavar, help=text)
-        else:
-            group.addoption(f"--{name}", action="store_true", default=None, help=text)
-    group.addoption("--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan.json")
-    group.addoption("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
-    group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
-    group.addoption("--break-lock", metavar="RUN", help="break the host locks of this run, whose control node is dead")
-    group.addoption(
-        "--allow-untested-version", action="store_true", help="change hosts whose etcd version is not rehearsed"
-    )
-    group.addoption("--ask-pass", action="store_true", help="ask for the SSH password")
-    group.addoption("--ask-become-pass", action="store_true", help="ask for the sudo password")
-    group.addoption("--reports", metavar="DIR", help="the directory for reports (default: reports/ in the checkout)")
-    group.addoption(
-        "--forks", metavar="N", type=int, default=FORKS, help=f"check up to N clusters at once (default: {FORKS})"
-    )
+    for option in OPTIONS.values():
+        own = {"help": option.pytest_help, "metavar": option.pytest_value}
+        group.addoption(option.flag, **option.settings | {key: text for key, text in own.items() if text})
 
 
 def is_fleet(config: pytest.Config) -> bool:
@@ -173,9 +127,7 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
                 "Only options may follow `--`. If it is an inventory, give it with -i.",
             )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
-    ours = [f"--{name}" for name in (*_VALUES, "rescue", *OPTIONS, *FLAGS) if _is_given(config, name)]
-    ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
-    if ours:
+    if ours := [one.flag for one in OPTIONS.values() if one.needs_path and one.values_in(option)]:
         raise usage_error(
             f"{ours[0]} was given, but no path says what to run.",
             "Use `pytest runbook/ ...` to recover the cluster, or `pytest checks/ ...` to check it.",
@@ -209,25 +161,15 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error(
             f"-n {option.numprocesses} is not a valid number of workers.", "Use `-n 3`, for example, or omit it."
         )
-    if option.forks < 1:
+    if option.forks is not None and option.forks < 1:
         raise usage_error(f"--forks {option.forks} would check no cluster.", "Give at least 1, or omit the option.")
     if option.reason is not None and not option.reason.strip():
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
-    chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
+    chosen = [flag for flag, mode in MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        runbook_only = (
-            "confirm",
-            "break-lock",
-            "plan-file",
-            "restore",
-            "to-revision",
-            "rescue",
-            "identity",
-            *OPTIONS,
-            *(FLAGS if is_fleet(config) else ()),
-        )
-        given = [*chosen, *(f"--{name}" for name in runbook_only if _is_given(config, name))]
-        if given:
+        refused = [one for one in OPTIONS.values() if not one.is_accepted_by("check")]
+        refused += DECISIONS if is_fleet(config) else ()
+        if given := [one.flag for one in refused if one.values_in(option)]:
             raise usage_error(
                 f"{given[0]} applies only to {invocation.name('recovery')}.",
                 f"{invocation.name('checks')} never changes anything.",
@@ -235,15 +177,15 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         return "checks"
     if len(chosen) > 1:
         raise usage_error(f"{' and '.join(chosen)} cannot be combined.", "Give only one of them.")
-    mode = _MODE_FLAGS[chosen[0]] if chosen else "recovery"
+    mode = cast(Mode, MODE_FLAGS[chosen[0]] if chosen else "recovery")
     if option.restore is not None and not option.restore.strip() and mode != "abort":
         raise usage_error("--restore is empty.", "Give a snapshot file, HOST:PATH or a backup directory.")
     dry_run = "--collect-only" if option.collectonly else chosen[0] if mode in ("plan", "preconditions") else ""
-    if _is_given(config, "plan-file") and (chosen or dry_run):
+    if option.plan_file is not None and (chosen or dry_run):
         other = dry_run or chosen[0]
         shown = invocation.name(mode) if other in ("--plan", "--abort") else other
         raise usage_error(f"--plan-file cannot be used with {shown}.", "It applies only to a recovery. Omit it.")
-    if _is_given(config, "break-lock"):
+    if option.break_lock is not None:
         if dry_run:
             raise usage_error(f"--break-lock cannot be used with {dry_run}, which takes no locks.", "Omit it.")
         if not option.break_lock.strip():
@@ -269,11 +211,6 @@ def selection_of(config: pytest.Config) -> str:
     flags = [flag for name, flag in _SUBSETS.items() if getattr(config.option, name, None)]
     parts = [arg or "." for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
     return next(iter([*flags, *parts]), "")
-
-
-def _is_given(config: pytest.Config, name: str) -> bool:
-    """Return whether an option was given, even with an empty value."""
-    return config.getoption(f"--{name}") is not None
 
 
 def refuse_without(config: pytest.Config, plugins: tuple[str, ...]) -> None:
@@ -323,8 +260,16 @@ def bound_workers(config: pytest.Config, hosts: int) -> None:
         config.option.numprocesses, config.option.tx = hosts, specs[:hosts]
 
 
-def inventory_of(config: pytest.Config) -> Inventory:
-    """Return the one inventory, validated and with the flags merged into it. Raises UsageError listing every error."""
+def plain_request(config: pytest.Config) -> Request:
+    """Return a request with the options that need no inventory and no interpretation."""
+    interpreted = ("inventory", "restore", "to_revision", "undelete")
+    names = {field.name for field in fields(Request)} & {option.attribute for option in OPTIONS.values()}
+    values = {name: getattr(config.option, name) for name in names if name not in interpreted}
+    return Request(typed=invocation.current().typed, **{name: one for name, one in values.items() if one is not None})
+
+
+def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
+    """Return the request, and its one inventory with the flags merged into it. Raises UsageError."""
     given: list[str] = config.option.inventory or []
     if not given:
         raise usage_error(
@@ -353,23 +298,29 @@ def inventory_of(config: pytest.Config) -> Inventory:
         decisions = resolve_decisions(inventory, _typed_decisions(config))
     except DecisionError as error:
         raise usage_error(str(error), "Nothing was changed.") from None
-    invocation.remember_cluster(given[0], _shared_options(config), decisions)
-    invocation.remember_snapshot(config.option.restore or "", revision_of(config))
-    undelete = undelete_of(config) or UndeleteRequest()
-    invocation.remember_undelete(undelete.arguments)
+    restore, revision, undelete = config.option.restore or "", _revision_of(config), _undelete_of(config)
     try:
-        parse_location(undelete.backup)
-        parse_location(config.option.restore or "")  # a URL with a password must not reach the journal
+        parse_location(undelete.backup if undelete else "")
+        parse_location(restore)  # a URL with a password must not reach the journal
         identities = parse_identity_paths(config.option.identity)
     except ValueError as error:
         raise usage_error(f"The backup cannot be read: {error}.", "Nothing was changed.") from None
-    invocation.remember_identities(identities)
-    return with_decisions(inventory.with_identities(identities), decisions)
+    request = replace(
+        plain_request(config),
+        inventory=given[0],
+        decisions=decisions,
+        restore="" if config.option.abort else os.path.expanduser(restore),  # no shell expands `--restore=~/x`
+        restore_as_typed=restore,
+        to_revision=revision,
+        undelete=undelete,
+        identities=tuple(map(str, identities)),
+    )
+    return request, with_decisions(inventory.with_identities(identities), decisions)
 
 
 def _typed_decisions(config: pytest.Config) -> Decisions:
     """Return the flags as they were typed. An abort begins no work, so it ignores --replace and --quota."""
-    lost, survivor, replace = (_host_names(config, flag) for flag in ("--lost", "--survivor", "--replace"))
+    lost, survivor, replaced = (_host_names(config, flag) for flag in ("--lost", "--survivor", "--replace"))
     if len(survivor) > 1:
         raise DecisionError("--survivor names more than one host. Name the one whose data is to be kept.")
     quota = 0
@@ -377,19 +328,18 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
         if not _MIN_QUOTA <= (quota := parse_size(text)) <= _MAX_QUOTA:
             raise DecisionError(f"--quota needs a size between 1MB and 1TiB, such as 8GiB. Found {quoted(text)}.")
     if config.option.abort:
-        replace, quota = (), 0
-    elif (config.option.restore or config.option.to_revision or config.option.rescue) and (replace or quota):
-        flag = "--replace" if replace else "--quota"
+        replaced, quota = (), 0
+    elif (config.option.restore or config.option.to_revision or config.option.rescue) and (replaced or quota):
+        flag = "--replace" if replaced else "--quota"
         other = "--restore" if config.option.restore else "--rescue" if config.option.rescue else "--to-revision"
         raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
-    if replace or quota:
-        _require_repair_steps(replace, quota)
+    if replaced or quota:
+        _require_repair_steps(replaced, quota)
     differences = tuple(sorted(set(config.option.accept_difference or ())))
     if unknown := [kind for kind in differences if kind not in DIFFERENCES]:
         raise DecisionError(f"--accept-difference needs one of {', '.join(DIFFERENCES)}. Found {quoted(unknown[0])}.")
-    loss, failover = bool(config.option.accept_loss), bool(config.option.accept_failover)
-    fence, no_auth = bool(config.option.fence), bool(config.option.accept_no_auth)
-    return Decisions(lost, "".join(survivor), loss, replace, quota, failover, differences, fence, no_auth)
+    typed = Decisions.parse(f"{one.flag} {value}" for one in DECISIONS for value in one.values_in(config.option))
+    return replace(typed, lost=lost, survivor="".join(survivor), replace=replaced, quota=quota, differences=differences)
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
@@ -411,13 +361,7 @@ def _host_names(config: pytest.Config, flag: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def snapshot_of(config: pytest.Config) -> str:
-    """Return the value of --restore; empty if there is none. An abort ignores it, so it works without the snapshot."""
-    given: str = config.option.restore or ""
-    return "" if config.option.abort else os.path.expanduser(given)  # no shell expands `--restore=~/x`
-
-
-def revision_of(config: pytest.Config) -> str:
+def _revision_of(config: pytest.Config) -> str:
     """Return the value of --to-revision, `RESCUE` for --rescue, or nothing. An abort ignores it. Raises UsageError."""
     given: str | None = config.option.to_revision
     if config.option.rescue and given is None:
@@ -442,9 +386,9 @@ def revision_of(config: pytest.Config) -> str:
     return RESCUE if config.option.rescue else given.lstrip("0")
 
 
-def undelete_of(config: pytest.Config) -> UndeleteRequest | None:
+def _undelete_of(config: pytest.Config) -> UndeleteRequest | None:
     """Return the undelete that the options ask for, if any. An abort ignores them. Raises UsageError."""
-    given = {name: tuple(dict.fromkeys(config.getoption(f"--{name}") or ())) for name in OPTIONS}
+    given = {name: tuple(dict.fromkeys(config.getoption(f"--{name}") or ())) for name in UNDELETE_OPTIONS}
     if config.option.abort or not any(given.values()):
         return None
     prefixes, namespaces, revisions, backups = given.values()
@@ -462,7 +406,7 @@ def undelete_of(config: pytest.Config) -> UndeleteRequest | None:
         fault = f"--from-revision needs a positive whole number. Found {quoted(revisions[0])}."
     elif wrong := [name for name in namespaces if not re.fullmatch("[a-z0-9][a-z0-9-]{0,62}", name)]:
         fault = f"--undelete-namespace needs the name of one namespace. Found {quoted(wrong[0])}."
-    elif wrong := [name for name in others if _is_given(config, name)]:
+    elif wrong := [name for name in others if OPTIONS[name].values_in(config.option)]:
         fault = f"--{wrong[0]} cannot be combined with an undelete, which only writes keys. Omit one of them."
     elif not (RUNBOOK / "test_undelete.py").is_file():
         fault = "An undelete needs runbook/test_undelete.py, which is missing. Update your copy of the runbook."
@@ -473,13 +417,6 @@ def undelete_of(config: pytest.Config) -> UndeleteRequest | None:
 
 def _is_revision(text: str) -> bool:
     return bool(re.fullmatch("[0-9]{1,19}", text)) and 0 < int(text) < 2**63
-
-
-def _shared_options(config: pytest.Config) -> list[str]:
-    """Return the options that an advised command must repeat to reach the same hosts and the same reports."""
-    reports = ["--reports", config.option.reports] if config.option.reports else []
-    flags = ("--ask-pass", "--ask-become-pass", "--allow-untested-version")
-    return [*reports, *(flag for flag in flags if config.getoption(flag))]
 
 
 def reports_of(config: pytest.Config) -> Path:

@@ -17,6 +17,7 @@ from requorum.plugin import options
 from requorum.remote import credentials
 from requorum.remote.etcd_login import collect_passwords
 from requorum.remote.prepare import prepare_logins
+from requorum.request import Request
 
 WORKER_INPUT_KEY = "requorum_logins"
 _PIPE_VARIABLE = "REQUORUM_LOGINS_FD"
@@ -46,16 +47,14 @@ def receive(config: pytest.Config) -> None:
         raise options.usage_error(str(error), "Nothing was changed.") from None
 
 
-def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
+def prepare(config: pytest.Config, request: Request, inventories: Sequence[Inventory]) -> None:
     """Ask for what the logins to these hosts and to etcd need, unless the parent process has. Raises UsageError."""
     if config.stash.get(_INHERITED, False) or options.IN_FLEET in config.stash:
         return
     try:
         known = credentials.current().etcd_passwords
         collect_passwords(auth for one in inventories if (auth := one.etcd.auth) and auth.password_source not in known)
-        credentials.collect(
-            ask_pass=config.getoption("ask_pass", False), ask_become_pass=config.getoption("ask_become_pass", False)
-        )
+        credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
         prepare_logins([host for one in inventories for host in (*one.etcd.hosts, *one.client_hosts)])
     except credentials.CredentialsError as error:
         raise options.usage_error(str(error), "Nothing was changed.") from None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from contextlib import suppress
@@ -18,7 +17,8 @@ both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
 @pytest.fixture(autouse=True)
 def started_by_the_command(project: Project) -> None:
     (project.folder / "conftest.py").write_text(
-        f"{CONFTEST}\nos.environ['_REQUORUM_TYPED'] = {json.dumps(TYPED.split())!r}"
+        f"{CONFTEST}\nfrom requorum import invocation, request\n"
+        f"invocation.remember(request.Request(typed={tuple(TYPED.split())!r}))"
     )
 
 

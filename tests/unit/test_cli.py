@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from requorum import __version__, bundle, cli, invocation
+from requorum.request import Request
 
 USAGE = 4
 
@@ -149,12 +150,11 @@ def test_the_recovery_keeps_the_form_and_the_options(typed: str, recovery: str) 
     assert invocation.as_recovery(typed.split()) == recovery
 
 
-def test_advice_has_the_form_that_was_typed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "environ", dict(os.environ))
-    invocation.remember_cluster("my site.yaml", ["--ask-pass"])
-    assert invocation.command("abort") == "pytest runbook/ --abort --inventory 'my site.yaml' --ask-pass"
-    assert invocation.name("abort") == "--abort"
-    with invocation.remembering(["requorum", "check"]):
+def test_advice_has_the_form_that_was_typed() -> None:
+    with invocation.remembering(Request(inventory="my site.yaml", ask_pass=True)):
+        assert invocation.command("abort") == "pytest runbook/ --abort --inventory 'my site.yaml' --ask-pass"
+        assert invocation.name("abort") == "--abort"
+    with invocation.remembering(Request(inventory="my site.yaml", ask_pass=True, typed=("requorum", "check"))):
         assert invocation.command("abort") == "requorum abort -i 'my site.yaml' --ask-pass"
         assert invocation.name("abort") == "`requorum abort`"
 

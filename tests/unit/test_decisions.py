@@ -28,6 +28,7 @@ from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.procedures.outlook import look_ahead
 from requorum.remote import Remote
+from requorum.request import Request
 from tests.unit.builders import (
     data,
     emptied,
@@ -66,7 +67,7 @@ class FakeCluster:
             run.survey = survey(*hosts)
 
         self.patch.setattr(Run, "inspect_hosts", inspect)
-        invocation.remember_cluster("prod.yaml", (), flags)
+        invocation.remember(replace(invocation.current(), inventory="prod.yaml", decisions=flags))
         run = Run(
             mode, with_decisions(inventory(len(hosts)), flags), self.folder, "20261219T180000Z", "eve@desk", 1, ()
         )
@@ -79,7 +80,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeClu
     monkeypatch.setattr(LoginCheck, "run", lambda check: (False, []))
     monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
     monkeypatch.setattr(Remote, "_connected", lambda remote: pytest.fail("a made-up host was to be contacted"))
-    with invocation.remembering(["requorum", "plan", "-i", "prod.yaml"]):
+    with invocation.remembering(Request(typed=("requorum", "plan", "-i", "prod.yaml"))):
         yield FakeCluster(tmp_path, monkeypatch)
 
 
@@ -150,8 +151,8 @@ def test_a_flag_leaves_nothing_to_remove_from_the_inventory() -> None:
 
 
 def test_the_command_keeps_other_options_and_replaces_contradicted_flags() -> None:
-    with invocation.remembering(["requorum", "recover", "--survivor", "a", "--lost=c", "--reason", "a b", "--", "-x"]):
-        invocation.remember_cluster("prod.yaml", (), Decisions(lost=("c",), survivor="a"))
+    typed = ("requorum", "recover", "--survivor", "a", "--lost=c", "--reason", "a b", "--", "-x")
+    with invocation.remembering(Request(Decisions(lost=("c",), survivor="a"), inventory="prod.yaml", typed=typed)):
         line = invocation.again(Decisions(survivor="b"))
     assert line == "requorum recover --reason 'a b' --lost c --survivor b -- -x"
 

@@ -36,12 +36,13 @@ def check_fleet(config: pytest.Config) -> int:
     Raises UsageError for a wrong command line. An unusable inventory affects only its own row.
     """
     options.mode_of(config, "checks")
+    request = options.plain_request(config)
     entries = read_entries(config.option.inventory, config.invocation_params.dir)
     for entry in entries:
         if entry.inventory is None:
             entry.exit, entry.output = pytest.ExitCode.USAGE_ERROR, wrap(visible(entry.output), "ERROR: ")
     config.stash[ENTRIES] = entries
-    passwords.prepare(config, [entry.inventory for entry in entries if entry.inventory])
+    passwords.prepare(config, request, [entry.inventory for entry in entries if entry.inventory])
     config.pluginmanager.getplugin("capturemanager").stop_global_capturing()  # the children must not share its files
     if config.option.log_file and config.option.log_file_mode != "a":
         Path(config.option.log_file).write_bytes(b"")
@@ -50,7 +51,7 @@ def check_fleet(config: pytest.Config) -> int:
     gc.freeze()  # a collection in a child would copy the shared pages
     with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
         fleet = _Fleet(config, entries, Path(directory))
-        fleet.check()
+        fleet.check(request.forks)
         return fleet.finish()
 
 
@@ -66,14 +67,14 @@ class _Fleet:
         self._writer.line(text, **markup)
         self._writer.flush()
 
-    def check(self) -> None:
+    def check(self, forks: int) -> None:
         """Run the checks of every usable inventory, and fill in its entry."""
         parts = [(entry, folder) for entry, folder in self._parts if entry.inventory]
         for _, folder in parts:
             folder.mkdir()
         self._write(labelled("checking", plural(len(parts), "cluster")))
         jobs = [(partial(self._check_one, entry, folder), folder / _OUTPUT) for entry, folder in parts]
-        with closing(Forks(self._config.option.forks).run(jobs)) as ends:
+        with closing(Forks(forks).run(jobs)) as ends:
             for ended, (index, code) in enumerate(ends, start=1):
                 entry, folder = parts[index]
                 entry.exit = code

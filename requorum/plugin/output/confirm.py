@@ -111,7 +111,7 @@ def ask(run: Run, config: pytest.Config, write: Write, text: str, file: str = ""
     def record(how: str, *, given: bool) -> None:
         run.journal.add(Confirmed(how, run.operator, given, text, file))
 
-    if not run.inventory.confirm or config.option.confirm == cluster:
+    if not run.inventory.confirm or run.request.confirm == cluster:
         how = f"--confirm {cluster}" if run.inventory.confirm else "`confirm: false` in the inventory"
         write(("" if is_brief(config) else "\n") + f"Confirmed by {how}.", "")
         record(how, given=True)

@@ -141,7 +141,7 @@ def _undelete_command(
     request = UndeleteRequest(prefixes, namespaces)
     if not request.arguments or "" in prefixes or choice.revision not in reach.timeline:
         return ""
-    return UndeleteAdvice(request).command(choice.revision, restore or invocation.given_snapshot())
+    return UndeleteAdvice(request).command(choice.revision, restore or invocation.current().restore)
 
 
 def _printable_start(key: bytes) -> str:

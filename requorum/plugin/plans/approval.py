@@ -47,9 +47,8 @@ class Approved:
 APPROVED = pytest.StashKey[Approved]()
 
 
-def load(config: pytest.Config, inventory: Inventory) -> None:
+def load(config: pytest.Config, given: str | None, inventory: Inventory) -> None:
     """Read the file given with `--plan-file`, if there is one. Raises UsageError."""
-    given: str | None = config.option.plan_file
     if given is None:
         return
     path = config.invocation_params.dir / os.path.expanduser(given)

@@ -20,6 +20,7 @@ from requorum.operations.backup import CONFIGURATION
 from requorum.parsing.backup_names import SUMS
 from requorum.remote.endpoint import resolve
 from requorum.remote.sudo import uses_sudo
+from requorum.request import identity_arguments
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}
 """In the manifest directory, the manifest of a host without data would bootstrap an empty cluster."""
@@ -58,7 +59,7 @@ def advise_unpacking(backup: Backup, inventory: Inventory, hosts: Iterable[str])
     saved = [name for name in sorted(hosts) if config_archive(name) in backup.manifest.contents]
     if not saved:
         return ""
-    keys = [word for path in inventory.backup.identities for word in ("--identity", invocation.key_file(str(path)))]
+    keys = identity_arguments(inventory.backup.identities)
     text = [
         f"The backup has the configuration and certificates of {', '.join(saved)}. "
         f"Install etcd {backup.manifest.etcd_version} there if it is missing, and leave it stopped. "

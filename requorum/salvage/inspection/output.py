@@ -13,6 +13,7 @@ from requorum.audit.text import size
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.parsing.urls import without_credentials
+from requorum.request import identity_arguments
 from requorum.salvage.inspection.comparison import Comparison
 from requorum.salvage.inspection.member import Inspection
 
@@ -75,7 +76,7 @@ def advise(
         # A path that also contains another history is replaced by the members in it.
         others = {one.source.given for one in inputs if not any(one is own for own in group)}
         paths = dict.fromkeys(one.source.place if one.source.given in others else one.source.given for one in group)
-        keys = [word for path in identities for word in ("--identity", invocation.key_file(path))]
+        keys = identity_arguments(identities)
         return invocation.subcommand(
             invocation.join(["salvage", *map(_argument, paths), *more, *keys, "-o", _unused_name()])
         )

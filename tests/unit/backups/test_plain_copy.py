@@ -26,6 +26,7 @@ from requorum.procedures.restore.configuration import write_for_host
 from requorum.procedures.restore.snapshots import search
 from requorum.procedures.restore.snapshots.source import Outcome, SnapshotSource
 from requorum.remote.redact import redact
+from requorum.request import Request
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
 from tests.unit.procedures.backup.test_catalog import inventory
 from tests.unit.procedures.restore.test_source import GOOD, TAKEN, WIDE, backup, flipped, write
@@ -100,8 +101,7 @@ def test_a_key_from_a_pipe_decrypts_several_files(encrypted: Path, tmp_path: Pat
 def test_an_advised_command_does_not_name_a_pipe() -> None:
     typed = ["requorum", "recover", "--identity", "/dev/fd/63", "--identity=/proc/self/fd/11", "--identity", "key"]
     assert invocation.repeated(typed) == "requorum recover --identity KEY_FILE --identity=KEY_FILE --identity key"
-    with invocation.remembering(typed):
-        invocation.remember_identities([Path("/dev/fd/63")])
+    with invocation.remembering(Request(identities=("/dev/fd/63",), typed=tuple(typed))):
         assert "--identity KEY_FILE" in invocation.command("plan")
 
 

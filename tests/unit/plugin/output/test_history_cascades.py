@@ -10,6 +10,7 @@ import pytest
 
 from requorum import invocation
 from requorum.plugin.output.history import describe_history, history_fields
+from requorum.request import Request
 from requorum.salvage.advice import RECOVERY
 from tests.unit.etcd.request_writer import deletion, framed, numbered, put
 from tests.unit.plugin.output.test_history_output import reach
@@ -22,8 +23,7 @@ OWNERS = {DEFINITION: "", DB: "", SET: DB, SECRET: DB, CLAIM: SET, POD: SET, SCR
 
 @pytest.fixture(autouse=True)
 def _typed() -> Iterator[None]:
-    with invocation.remembering(["requorum", "history"]):
-        invocation.remember_cluster("prod.yaml", ())
+    with invocation.remembering(Request(inventory="prod.yaml", typed=("requorum", "history"))):
         yield
 
 

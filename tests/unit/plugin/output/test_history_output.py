@@ -11,6 +11,7 @@ from requorum import cli, invocation
 from requorum.etcd.storage.timeline import Termination, read_timeline
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.plugin.output.history import describe_history
+from requorum.request import Request
 from requorum.salvage.bases import Base
 from requorum.salvage.findings import offer
 from requorum.salvage.reach import Reach
@@ -19,8 +20,7 @@ from tests.unit.etcd.request_writer import deletion, entries, grant, put, revoke
 
 @pytest.fixture(autouse=True)
 def _typed() -> Iterator[None]:
-    with invocation.remembering(["requorum", "history"]):
-        invocation.remember_cluster("prod.yaml", ())
+    with invocation.remembering(Request(inventory="prod.yaml", typed=("requorum", "history"))):
         yield
 
 
@@ -31,7 +31,7 @@ def reach(*data: bytes, is_current: bool = True) -> Reach:
 def test_the_largest_request_comes_first_with_its_command() -> None:
     leased = [grant(7), *(put(b"%d" % number, lease=7) for number in range(3)), revoke(7)]
     puts = [put(key, b"hunter2") for key in (b"/app/a", b"/app/b", b"z")]
-    invocation.remember_snapshot("old one.db")
+    invocation.remember(replace(invocation.current(), restore="old one.db"))
     text = describe_history([reach(*puts, deletion(b"/app/", b"/app0"), deletion(b"z"), *leased)], b"", 1)
     assert "Revisions 1 to 10 can be restored." in text
     assert (

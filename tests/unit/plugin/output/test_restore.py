@@ -173,9 +173,7 @@ def test_a_plan_file_without_a_snapshot_key_is_read() -> None:
 
 
 def test_advised_commands_repeat_the_snapshot_where_it_applies() -> None:
-    with invocation.remembering(["requorum", "plan"]):
-        invocation.remember_cluster("prod.yaml", [])
-        invocation.remember_snapshot("my snapshot.db")
+    with invocation.remembering(Request(inventory="prod.yaml", restore="my snapshot.db", typed=("requorum", "plan"))):
         assert invocation.command("recovery") == "requorum recover -i prod.yaml --restore 'my snapshot.db'"
         assert invocation.command("recovery", restore="") == "requorum recover -i prod.yaml"
         assert invocation.command("abort") == "requorum abort -i prod.yaml"

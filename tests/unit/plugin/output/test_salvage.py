@@ -21,6 +21,7 @@ from requorum.plugin.output.layout import flatten
 from requorum.procedures.registry import Procedures
 from requorum.procedures.restore.rules import check_before_replay
 from requorum.procedures.restore.salvage.rules import describe_repeat, may_have_data_elsewhere, needs_salvage
+from requorum.request import Request
 from requorum.rescued import Rescued
 from tests.unit.builders import emptied, inventory, name, stopped, survey, unreachable
 from tests.unit.plugin.output.test_restore import EMPTIED, HEALTHY, restoring
@@ -81,9 +82,8 @@ def test_a_plan_binds_the_revision_and_not_the_file(tmp_path: Path) -> None:
 
 
 def test_advice_for_another_revision_drops_the_accepted_loss() -> None:
-    with invocation.remembering(["requorum", "recover"]):
-        invocation.remember_cluster("p.yaml", [], Decisions(accept_loss=True))
-        invocation.remember_snapshot("s.db", "7")
+    request = Request(Decisions(accept_loss=True), "s.db", "7", inventory="p.yaml", typed=("requorum", "recover"))
+    with invocation.remembering(request):
         assert invocation.command("plan") == "requorum plan -i p.yaml --restore s.db --to-revision 7 --accept-loss"
         assert invocation.command("recovery", to_revision="5").endswith("--restore s.db --to-revision 5")
         assert invocation.command("recovery", restore="") == "requorum recover -i p.yaml"
