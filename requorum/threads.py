@@ -1,17 +1,18 @@
-"""Run a function in a daemon thread. A ThreadPoolExecutor would make Ctrl-C and the exit wait for it."""
+"""Run functions in other threads."""
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
-from concurrent.futures import Future
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import TypeVar
 
 T = TypeVar("T")
+Item = TypeVar("Item")
 
 
 def start_daemon(function: Callable[..., T], *args: object, name: str | None = None) -> Future[T]:
-    """Start the call, and return the future that gets its result or whatever it raises."""
+    """Return the future of a call. Unlike a ThreadPoolExecutor, it makes neither Ctrl-C nor the exit wait."""
     future: Future[T] = Future()
 
     def run() -> None:
@@ -22,3 +23,15 @@ def start_daemon(function: Callable[..., T], *args: object, name: str | None = N
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return future
+
+
+def map_concurrently(function: Callable[[Item], T], items: Iterable[Item]) -> list[T]:
+    """Make all calls at once, and return their results in order. An error is raised after the others have ended."""
+    listed = list(items)
+    with ThreadPoolExecutor(max_workers=max(1, len(listed))) as pool:
+        return list(pool.map(function, listed))
+
+
+def read_each(names: Iterable[str], read: Callable[[str], T]) -> dict[str, T]:
+    """Return the results of `map_concurrently` by host."""
+    return dict(map_concurrently(lambda name: (name, read(name)), names))

@@ -246,7 +246,6 @@ def _moved(hosts: Hosts) -> list[tuple[HostFacts, Move]]:
 
 
 def describe_moves(hosts: Hosts) -> tuple[str, ...]:
-    """Return a line of evidence for each member that has moved."""
     return tuple(
         f"{facts.name}: Its {'address' if move.old else 'peer URL'} has changed {move.route}. "
         + ("Its settings still have" if move.settings or not move.new else "The member list still has")
@@ -283,7 +282,6 @@ def prevents_restart(outage: Outage) -> bool:
 
 
 def describe_need_to_force(outage: Outage) -> str:
-    """Return why a restart does not help, although enough members have their data."""
     moved = [facts for facts, _ in _moved(outage.hosts) if facts.name in outage.intact]
     return (
         f"Restarting etcd will not help: the member list has outdated peer URLs for {names_of(moved)}. "
@@ -304,7 +302,6 @@ def may_elect(outage: Outage) -> bool:
 
 
 def pending_updates(quorum: Quorum) -> list[str]:
-    """Describe the entries of a running cluster's member list that still have old peer URLs."""
     return [
         f"{one.host}: The member list has to get its new peer URL, {', '.join(one.facts.conf.peer_urls)}."
         for one in quorum.members
@@ -340,7 +337,8 @@ def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
 
 
 def _unknown_address(facts: HostFacts, move: Move, hosts: Hosts) -> Problem:
-    own = ", ".join(address for address in facts.machine.addresses if _is_routable(address)) or "none"
+    routable = (one for one in facts.machine.addresses if not (_is_anywhere(one) or ip_address(one).is_link_local))
+    own = ", ".join(routable) or "none"
     settings = _locate_addresses(move.written, move.old)
     return Problem(
         "new-address-unknown",
@@ -353,10 +351,6 @@ def _unknown_address(facts: HostFacts, move: Move, hosts: Hosts) -> Problem:
             RERUN,
         ),
     )
-
-
-def _is_routable(address: str) -> bool:
-    return not (_is_anywhere(address) or ip_address(address).is_link_local)
 
 
 def _locate_addresses(conf: EtcdConfig, addresses: Collection[str]) -> str:

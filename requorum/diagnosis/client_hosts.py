@@ -32,7 +32,6 @@ def unreachable_client_hosts(client_hosts: ClientSurvey) -> tuple[str, ...]:
 
 
 def describe_unreachable_clients(inventory: Inventory, client_hosts: ClientSurvey) -> list[str]:
-    """Describe each unreachable client-only host, and when it will be updated."""
     return [
         f"The client-only host {name} is unreachable: {facts.reason.rstrip('.')}.\n{facts.advice}\n"
         "Rerun this command when the host is back, to update its etcd endpoints."
@@ -77,7 +76,6 @@ def _pending_work(inventory: Inventory, survey: Survey, client_hosts: ClientSurv
 
 
 def _dropped_hosts(inventory: Inventory, survey: Survey) -> list[str]:
-    """Describe the hosts that were unreachable at the forced start and are no longer in the inventory."""
     return [
         f"{name} was unreachable when a new cluster was forced on {facts.name}, and is not in this inventory. "
         "Restart its etcd clients by hand, or add it to the inventory again."

@@ -26,11 +26,6 @@ def stays_stopped(facts: HostFacts) -> bool:
     return facts.advisor.is_disabled(facts)
 
 
-def keep_stopped_command(facts: HostFacts) -> str:
-    """Return the shell command that stops etcd on a host and keeps it from starting at boot."""
-    return facts.advisor.keep_stopped_command(facts)
-
-
 def is_fenceable(facts: HostFacts) -> bool:
     """Return whether a fence would stop etcd on a host, without losing files that only its process has."""
     is_outside = facts.unit.load == "not-found" or facts.advisor.stray_processes(facts)
@@ -43,7 +38,8 @@ def fence_advice(facts: HostFacts, when: str, line: str) -> str:
         return lines(f"{when}, have this host fenced:", command(line))
     if process_with_detached_files(facts):
         return "Do not stop it yet, because its data exists only in open files. Start no other member."
-    return lines(f"etcd runs outside its service here. {when}, stop it:", command(keep_stopped_command(facts)))
+    stop = facts.advisor.keep_stopped_command(facts)
+    return lines(f"etcd runs outside its service here. {when}, stop it:", command(stop))
 
 
 def _advise(facts: HostFacts, when: str) -> str:

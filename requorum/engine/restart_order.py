@@ -9,9 +9,9 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.lineage import own_id
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
-from requorum.facts.host import HostFacts
 from requorum.operations.membership import has_learners
 
 PAUSE_NOTICE = "Writes will pause during each restart, because the other members will be too few for a quorum."
@@ -40,7 +40,7 @@ def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
     survivor = reached.get(found.survivor)
     if survivor and survivor.api.is_healthy and survivor.api.members:
         staying = {member.id for member in survivor.api.members.voters} - removed
-        present = {_member_id(facts) for name, facts in reached.items() if name in final}
+        present = {own_id(facts) for name, facts in reached.items() if name in final}
         remaining, absent = len(staying), min(absent, len(staying - present))
     serving = [name for name in {*kept, *(one.host for one in found.replaced)} if name in reached]
     running, voters = {
@@ -50,12 +50,6 @@ def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
         Moment.AFTER_JOINS: (len(final), len(final) + absent),
     }[moment]
     return running - 1 > voters // 2
-
-
-def _member_id(facts: HostFacts) -> int | None:
-    if facts.api.status:
-        return facts.member_id
-    return facts.data.node_id if facts.data else None
 
 
 def can_wait_for_joins(roles: Roles | Run) -> bool:

@@ -165,7 +165,6 @@ def voter_ids(facts: HostFacts) -> set[int]:
 
 
 def _obstacles(history: History, facts: HostFacts, *, can_compare: bool) -> Iterator[str]:
-    """Yield why a host cannot run with the members of a history, none of which has less data."""
     newest, name, data = history.hosts[0], facts.name, facts.data
     for member in history.hosts:
         if member.api.is_healthy or not newest.api.is_healthy:  # A quorum speaks for its stopped members.

@@ -20,7 +20,7 @@ from requorum.diagnosis.verdict.lineage import first_difference, own_id
 from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import as_sentence
-from requorum.etcd.storage.data_dir import Crash, DataDir
+from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Api
 from requorum.facts.state.v2_api import NOT_QUERIED
@@ -149,18 +149,14 @@ def assess_hosts(
         if facts not in current:
             return Assessment(name, Standing.STALE, member)
         if reason := _find_fault(facts, inventory, current, sound, rejected.get(name, "")):
-            said = _describe_crash(data.crash) if data and data.crash else ""
-            error = as_sentence(data.error) if data and data.error else said
+            error = as_sentence(data.error) if data else ""
+            if not error and data and data.crash:
+                said, is_predicted = data.crash.message, data.crash.is_predicted
+                error = f"It cannot start, because {said}." if is_predicted else f"Its last error was: {said}"
             return Assessment(name, Standing.FAULTY, member, reason, error)
         return Assessment(name, Standing.OWN if has_history(facts) else Standing.EMPTY, member)
 
     return [assess(name) for name in survey]
-
-
-def _describe_crash(crash: Crash) -> str:
-    return (
-        f"It cannot start, because {crash.message}." if crash.is_predicted else f"Its last error was: {crash.message}"
-    )
 
 
 def _hex_id(facts: HostFacts) -> str:

@@ -40,7 +40,6 @@ class RejoinedVoters:
 
     @property
     def loss_without_bump(self) -> str:
-        """The loss if the quorum is left as it is."""
         return lines(
             f"Unknown. {self.description}",
             "Any write that reached only the lost members is lost, and clients may still have it in their caches.",
@@ -77,11 +76,8 @@ def find_rejoined_voters(survey: Survey) -> RejoinedVoters | None:
     data = survivor.on_disk
     if data is None or data.error or (survivor.own_marker is not None and not survivor.own_marker.forces):
         return None
-    return (
-        RejoinedVoters(rejoined, survivor)
-        if all(_depends_on(f, survivor, data, len(rejoined)) for f in rejoined)
-        else None
-    )
+    all_depend = all(_depends_on(facts, survivor, data, len(rejoined)) for facts in rejoined)
+    return RejoinedVoters(rejoined, survivor) if all_depend else None
 
 
 def _has_voted_without_data(facts: HostFacts) -> bool:
@@ -115,12 +111,8 @@ def is_about_to_serve(facts: HostFacts, voters: int) -> bool:
 
     It does so if it lists every voter, or only itself. With any other list etcd exits.
     """
-    if (
-        not facts.advisor.implies_control_plane
-        or facts.marker
-        or stays_stopped(facts)
-        or not facts.unit.runtime.runs_at_boot
-    ):
+    is_kubeadm = facts.advisor.implies_control_plane
+    if not is_kubeadm or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
         return False
     can_start = len({name for name, _ in facts.conf.initial_cluster}) in (1, voters)
     return can_start and (bool(facts.processes) or "member" not in facts.machine.data_entries)

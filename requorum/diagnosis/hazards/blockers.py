@@ -73,7 +73,6 @@ def duplicate_machines(hosts: Sequence[AnyFacts], earlier: Sequence[AnyFacts], n
 
 
 def _unsupported(facts: HostFacts, inventory: Inventory) -> Iterator[Problem]:
-    """Yield a problem if the host belongs to another cluster, or Requorum cannot use its API."""
     if facts.marker is not None and facts.marker.cluster != inventory.cluster:
         other = facts.marker.cluster
         yield Problem(
@@ -156,12 +155,11 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
             remedy = f"To keep the data of {name}, {rerun_with(keep)}."
             return [Problem("conflicting-recoveries", "", summary, remedy, keep)]
     return [
-        Problem(
-            "forced-data-unavailable",
+        forced_data_unavailable(
             survivor,
             f"The unfinished recovery {marker.recovery} by {marker.operator} may have forced this host. {reason}",
-            bring_up_advice(survivor, inventory, survey),
-            lost_decision(survivor, inventory, survey),
+            inventory,
+            survey,
         )
         for survivor, marker in sorted(by_survivor.items())
         if (reason := _why_data_is_unknown(survivor, inventory, survey))
@@ -176,13 +174,7 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
     if not fenced:
         return []
     problems = [
-        Problem(
-            "forced-data-unavailable",
-            host.name,
-            f"The recovered cluster may be on this host. {reason}",
-            bring_up_advice(host.name, inventory, survey),
-            lost_decision(host.name, inventory, survey),
-        )
+        forced_data_unavailable(host.name, f"The recovered cluster may be on this host. {reason}", inventory, survey)
         for host in inventory.etcd.hosts
         if (reason := _why_data_is_unknown(host.name, inventory, survey))
     ]
@@ -211,29 +203,26 @@ def removed_elsewhere(inventory: Inventory, survey: Survey, fenced: Sequence[Hos
     return [fence, *problems]
 
 
-def bring_up_advice(name: str, inventory: Inventory, survey: Survey) -> str:
-    facts = survey.get(name)
+def forced_data_unavailable(name: str, summary: str, inventory: Inventory, survey: Survey) -> Problem:
+    """Return the problem of a host that may have been forced and whose data is not known.
+
+    It offers `--lost` as its decision only for a host of the inventory on which nothing responds.
+    """
+    facts, decision = survey.get(name), UNDECIDED
     consequence = "The writes that it accepted since the forced start are then lost."
     if facts is None:
-        return lines(
+        remedy = lines(
             "Put the host back under etcd.hosts in the inventory. If it was renamed there, restore its old name.",
             f"If it will not come back, then {set_lost(name)}. {consequence}",
         )
-    if is_listening(addresses_of_host(name, inventory, survey), survey):
-        return f"Fix SSH on the host, or power it off. {RERUN}"
-    if isinstance(facts, UnreachableHost) and facts.alive:
-        return lines(login_advice(facts), RERUN)
-    return lines(
-        f"Bring the host up with its data. {RERUN}", f"If it will not come back, {set_lost(name)}. {consequence}"
-    )
-
-
-def lost_decision(name: str, inventory: Inventory, survey: Survey) -> Decisions:
-    """Return the decision that `bring_up_advice` offers. There is none while something responds on the host."""
-    facts = survey.get(name)
-    if facts is None or (isinstance(facts, UnreachableHost) and facts.alive):
-        return UNDECIDED
-    return UNDECIDED if is_listening(addresses_of_host(name, inventory, survey), survey) else Decisions(lost=(name,))
+    elif is_listening(addresses_of_host(name, inventory, survey), survey):
+        remedy = f"Fix SSH on the host, or power it off. {RERUN}"
+    elif isinstance(facts, UnreachableHost) and facts.alive:
+        remedy = lines(login_advice(facts), RERUN)
+    else:
+        remedy = f"Bring the host up with its data. {RERUN}\nIf it will not come back, {set_lost(name)}. {consequence}"
+        decision = Decisions(lost=(name,))
+    return Problem("forced-data-unavailable", name, summary, remedy, decision)
 
 
 def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey) -> str:

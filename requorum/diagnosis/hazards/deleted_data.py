@@ -100,27 +100,6 @@ def problems_before_join(anchor: HostFacts, leader: HostFacts) -> list[Problem]:
     return _deleted((leader, anchor), "The member cannot send its data to a joiner or a backup.")[:1]
 
 
-def find_active_writers(reached: Sequence[HostFacts]) -> list[Problem]:
-    """Return the members that do not respond but keep writing to their database.
-
-    Without quorum etcd has nothing to write. So a quorum may exist and serve clients that were already connected.
-    """
-    return [
-        Problem(
-            "writing-but-not-responding",
-            facts.name,
-            "etcd keeps writing to its database, so a quorum may exist. "
-            f"But a linearizable read fails ({facts.api.error or 'no response'}).",
-            lines(
-                "Stop nothing and force nothing.",
-                f"Find out why etcdctl gets no response: check certificates, firewall and load. Fix that. {RERUN}",
-            ),
-        )
-        for facts in reached
-        if facts.data is not None and facts.data.busy
-    ]
-
-
 def _unread_wals(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the members whose WAL is intact but not where the survey looked, so that they appear to have no data."""
     found = [

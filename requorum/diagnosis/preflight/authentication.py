@@ -47,7 +47,6 @@ def denial(facts: HostFacts, auth: EtcdAuth | None, error: str) -> Problem:
 
 
 def v2_denial(facts: HostFacts, auth: EtcdAuth | None) -> Problem:
-    """Return the problem of a member whose v2 API refuses to list the keys."""
     if auth is None:
         return _no_credentials(facts, f"the v2 API reports: {facts.v2.error}")
     return Problem(
@@ -69,7 +68,6 @@ def check_password(host: str, auth: EtcdAuth, password: bytes, store: AuthStore)
 
 
 def check_user(host: str, auth: EtcdAuth, store: AuthStore) -> list[Problem]:
-    """Return a problem if the user of the password lacks the role root in a member's database."""
     return [] if store.is_root(auth.user) else [_not_root(host, f"The user {auth.user} does not have the role root.")]
 
 
@@ -90,7 +88,6 @@ def check_common_name(
 
 
 def check_certificate(facts: HostFacts, certificate: ClientCertificate) -> list[Problem]:
-    """Return a problem if etcdctl cannot connect with the certificate in `etcd.auth` on this host."""
     chain, path = certificate.chain, certificate.path
     now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
     authorities = facts.certificates.certificates_in("trusted-ca-file")

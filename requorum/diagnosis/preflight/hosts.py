@@ -12,7 +12,6 @@ from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.diagnosis.preflight.requirements import check_etcdutl, check_programs, check_sandbox, check_user_access
-from requorum.diagnosis.preflight.runtime import runtime_obstacles
 from requorum.diagnosis.preflight.start_failures import (
     check_not_masked,
     check_ownership,
@@ -78,7 +77,7 @@ def check_host(
         problems.append(not_root(facts.name))
     if not facts.version_unconfirmed:
         problems += check_binaries(facts)
-    problems += [*runtime_obstacles(facts), *_check_no_strays(facts, will_start=will_start)]
+    problems += [*facts.advisor.obstacles(facts), *_check_no_strays(facts, will_start=will_start)]
     if will_start:
         problems += [*start_obstacles(facts), *check_user_access(facts, creates_wal=False, repairs=False)]
     elif not facts.unit.is_running:
@@ -174,24 +173,16 @@ def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
     ]
 
 
-def _unforce_advice(facts: HostFacts) -> str:
-    advice = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
-    if facts.forced:
-        advice += f"\nThen restart etcd:\n  {facts.advisor.restart_command(facts)}"
-    return advice
-
-
 def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
     if places := manual_force_flags(facts):
-        return [
-            Problem(
-                "forced-by-hand",
-                facts.name,
-                f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
-                "At its next start, etcd would remove every other member.",
-                _unforce_advice(facts),
-            )
-        ]
+        summary = (
+            f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
+            "At its next start, etcd would remove every other member."
+        )
+        remedy = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
+        if facts.forced:
+            remedy += f"\nThen restart etcd:\n  {facts.advisor.restart_command(facts)}"
+        return [Problem("forced-by-hand", facts.name, summary, remedy)]
     if will_start and facts.conf.launch is None and facts.has_flag(FORCE_FLAG):  # a unit's flag is overridden
         return [
             Problem(

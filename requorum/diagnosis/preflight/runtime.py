@@ -15,9 +15,9 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
     for facts in reached:
         runtime, name, evidence = facts.unit.runtime, facts.advisor.name, facts.advisor.evidence(facts)
         if runtime.manifest_missing:
-            # A host without data can only rejoin, and `runtime_obstacles` reports this before it does.
+            # A host without data can only rejoin, and `check_host` reports this before it does.
             if facts.has_data and not facts.processes:
-                problems += runtime_obstacles(facts)
+                problems += facts.advisor.obstacles(facts)
             continue
         if declared not in ("auto", name):
             problems.append(
@@ -44,10 +44,6 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
 def duplicate_manifests(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return the problems of hosts that define etcd twice, so that it could be neither stopped nor started."""
     return [problem for facts in reached for problem in facts.advisor.duplicates(facts)]
-
-
-def runtime_obstacles(facts: HostFacts) -> list[Problem]:
-    return facts.advisor.obstacles(facts)
 
 
 def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[str]:

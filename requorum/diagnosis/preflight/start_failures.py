@@ -58,7 +58,7 @@ def _with_other_data(clause: str, facts: HostFacts) -> str:
 def check_not_masked(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd's unit is masked. Requorum's own fence is never a mask."""
     runtime = facts.unit.runtime
-    # If a pod's manifest is missing, the unit must stay masked; `runtime_obstacles` reports that case.
+    # If a pod's manifest is missing, the unit must stay masked; `check_host` reports that case.
     if runtime.manifest_missing or not facts.unit.masked:
         return []
     summary = f"{runtime.unit} is masked. Requorum did not mask it."

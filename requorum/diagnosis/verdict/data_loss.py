@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
-from requorum.diagnosis.hazards.blockers import bring_up_advice, lost_decision
+from requorum.diagnosis.hazards.blockers import forced_data_unavailable
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import is_half_forced, removals
 from requorum.diagnosis.verdict.loss import NO_LOSS, SINCE_FORCED, Loss
@@ -157,14 +157,9 @@ def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, su
 def _possible_joiners(lost: Mapping[str, LostSurvivor], inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return the unreachable hosts that may have joined a lost survivor after its forced start, and have its writes."""
     writes = " and the ".join(survivor.writes for survivor in lost.values())
+    summary = f"It is unreachable, and may have joined the recovered cluster. It may have the {writes}."
     return [
-        Problem(
-            "forced-data-unavailable",
-            name,
-            f"It is unreachable, and may have joined the recovered cluster. It may have the {writes}.",
-            bring_up_advice(name, inventory, survey),
-            lost_decision(name, inventory, survey),
-        )
+        forced_data_unavailable(name, summary, inventory, survey)
         for name, facts in survey.items()
         if lost and not isinstance(facts, HostFacts) and not is_declared_lost(name, inventory, survey)
     ]

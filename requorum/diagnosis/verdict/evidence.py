@@ -17,7 +17,6 @@ NO_QUORUM = Routine("No member responds to a linearizable read.")
 
 
 def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
-    """Return which members are healthy, and anything unusual about them."""
     healthy = quorum.hosts.healthy
     count = f"{len(healthy)} of {len(quorum.listed.voters)} voting members"
     found: list[str] = [Routine(f"{count} respond to a linearizable read: {names_of(healthy)}.")]
@@ -68,7 +67,6 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
 
 
 def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
-    """Return a line for each host whose member was removed."""
     causes = dict.fromkeys(find_superseded(hosts.reached), "The cluster was restored without it")
     return tuple(
         f"{facts.name}: {causes.get(facts.name, 'Its member was removed')}, according to {hosts.removed_by[facts.name]}. "

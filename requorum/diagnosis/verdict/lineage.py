@@ -43,19 +43,14 @@ def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey) -> 
     for reached in reached_hosts(survey):
         if member.id == own_id(reached):
             return reached.name
-    by_name, peers = (
-        match_host_name(member.name, inventory.host_names),
-        {urlsplit(url).hostname for url in member.peer_urls},
-    )
+    by_name = match_host_name(member.name, inventory.host_names)
+    peers = {urlsplit(url).hostname for url in member.peer_urls}
     for host in inventory.etcd.hosts:
         facts = survey[host.name]
         if isinstance(facts, HostFacts):
             # A reprovisioned host may spell its URL differently, for example by name instead of by address.
-            reprovisioned = (own_id(facts) is None or is_freshly_bootstrapped(facts)) and peers & {
-                host.address,
-                host.name,
-            }
-            if reprovisioned or set(facts.conf.peer_urls) & set(member.peer_urls):
+            is_emptied = own_id(facts) is None or is_freshly_bootstrapped(facts)
+            if (is_emptied and peers & {host.address, host.name}) or set(facts.conf.peer_urls) & set(member.peer_urls):
                 return host.name
         elif by_name == host.name or peers & names_of_host(host.name, inventory, survey):
             return host.name

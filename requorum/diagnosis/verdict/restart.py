@@ -155,7 +155,6 @@ def _describe_copies(members: list[HostFacts], quorum: int) -> str:
 
 
 def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
-    """Describe the gap for each host that has committed beyond the last index of every kept member."""
     data = {facts.name: facts.data for facts in hosts.current if facts.data}
     end = max(max(one.last_committed, one.last[1] if one.last else 0) for name, one in data.items() if name in keeping)
     return {

@@ -34,7 +34,6 @@ from requorum.diagnosis.verdict.survivor import ask_for_salvage
 from requorum.diagnosis.verdict.unreachable import (
     addresses_of_host,
     connection_problems,
-    find_unread_data,
     is_declared_lost,
     is_listening,
     reached_hosts,
@@ -135,7 +134,24 @@ def client_url_shared(hosts: Hosts) -> list[Problem]:
 
 
 def data_not_read(hosts: Hosts) -> list[Problem]:
-    return find_unread_data(hosts.reached)
+    """Refuse if a reached host did not deliver its data.
+
+    That data may be the newest, even if the host is declared lost. No member may be forced, removed or moved aside
+    before it has been read.
+    """
+    return [
+        Problem(
+            "data-not-read",
+            facts.name,
+            f"Its data could not be read from the host. {as_sentence(facts.data.error)}",
+            lines(
+                "Rerun. If the connection is slow, run from a machine closer to the host.",
+                f"If its disk hangs or fails, power the host off and {set_lost(facts.name)}.",
+            ),
+        )
+        for facts in hosts.reached
+        if facts.data is not None and facts.data.unread
+    ]
 
 
 def empty_control_plane(hosts: Hosts) -> list[Problem]:
@@ -292,8 +308,24 @@ def quorum_on_v2_api(hosts: Hosts) -> list[Problem]:
 
 
 def database_still_written(hosts: Hosts) -> list[Problem]:
-    """Refuse if a member keeps writing to its database, which takes a quorum."""
-    return deleted_data.find_active_writers(hosts.current)
+    """Refuse if a member does not respond but keeps writing to its database.
+
+    Without quorum etcd has nothing to write. So a quorum may exist and serve clients that were already connected.
+    """
+    return [
+        Problem(
+            "writing-but-not-responding",
+            facts.name,
+            "etcd keeps writing to its database, so a quorum may exist. "
+            f"But a linearizable read fails ({facts.api.error or 'no response'}).",
+            lines(
+                "Stop nothing and force nothing.",
+                f"Find out why etcdctl gets no response: check certificates, firewall and load. Fix that. {RERUN}",
+            ),
+        )
+        for facts in hosts.current
+        if facts.data is not None and facts.data.busy
+    ]
 
 
 def other_recovery_unfinished(hosts: Hosts) -> list[Problem]:
@@ -487,10 +519,8 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
     if REPLACE not in hosts.means.repairs:
-        remedy, keep = (
-            "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py.",
-            Decisions(),
-        )
+        remedy = "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py."
+        keep = Decisions()
     return [Problem("alarm-corrupt", "", summary, remedy, keep)]
 
 

@@ -197,9 +197,8 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
     if is_behind and not (inventory.etcd.accept_loss and inventory.etcd.survivor):
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
 
-    unkeepable = _describe_unkeepable(chosen, ranked)
-    lacks = unkeepable
-    reason = "No candidate can keep more data." if unkeepable else "No candidate has more data."
+    lacks = _describe_unkeepable(chosen, ranked)
+    reason = "No candidate can keep more data." if lacks else "No candidate has more data."
     if is_behind:
         shortfall = _describe_shortfall(chosen, newest)
         lacks = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", lacks)

@@ -37,27 +37,6 @@ def connection_problems(survey: Survey) -> list[Problem]:
     ]
 
 
-def find_unread_data(reached: Sequence[HostFacts]) -> list[Problem]:
-    """Return the hosts that were reached but did not deliver their data.
-
-    That data may be the newest, even if the host is declared lost. No member may be forced, removed or moved aside
-    before it has been read.
-    """
-    return [
-        Problem(
-            "data-not-read",
-            facts.name,
-            f"Its data could not be read from the host. {as_sentence(facts.data.error)}",
-            lines(
-                "Rerun. If the connection is slow, run from a machine closer to the host.",
-                f"If its disk hangs or fails, power the host off and {set_lost(facts.name)}.",
-            ),
-        )
-        for facts in reached
-        if facts.data is not None and facts.data.unread
-    ]
-
-
 def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
     """Return which etcd URLs at these addresses accept connections, and from where; empty if none does."""
     return " ".join(

@@ -92,16 +92,12 @@ def hash_keys(remote: Remote, facts: HostFacts, revision: int, bounds: Sequence[
 
 def _parse(facts: HostFacts, result: Result) -> Hash:
     try:
-        return parse_hash(_output(result))
+        if result.exit != 0:
+            raise ValueError(result.stderr.strip() or f"exit {result.exit}")
+        return parse_hash(result.stdout)
     except ValueError as error:
         advice = f"Check etcd's service log on {facts.name}:\n{facts.advisor.log_command(facts)}"
         raise UnexpectedOutputError(facts.name, expected="a hash", found=str(error), advice=advice) from None
-
-
-def _output(result: Result) -> str:
-    if result.exit != 0:
-        raise ValueError(result.stderr.strip() or f"exit {result.exit}")
-    return result.stdout
 
 
 @dataclass(frozen=True)

@@ -50,15 +50,12 @@ class HistoryComparison:
         self._facts |= {survivor.name: survivor, other.name: other}
         pair = survivor.name, other.name
         if pair not in self._found:
-            self._found[pair] = self._shortfall(survivor, other)
+            try:
+                self._found[pair] = self._compare(survivor, other)
+            except (DataError, UnexpectedOutputError) as error:
+                reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
+                self._found[pair] = Shortfall(doubt=f"The data could not be compared: {reason.rstrip('.')}.")
         return self._found[pair]
-
-    def _shortfall(self, survivor: HostFacts, other: HostFacts) -> Shortfall:
-        try:
-            return self._compare(survivor, other)
-        except (DataError, UnexpectedOutputError) as error:
-            reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
-            return Shortfall(doubt=f"The data could not be compared: {reason.rstrip('.')}.")
 
     def _compare(self, survivor: HostFacts, other: HostFacts) -> Shortfall:
         theirs, now = self._keys(other), self._keys(survivor)

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import combinations
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from requorum import progress
 from requorum.diagnosis.preflight.capacity import database_bytes
@@ -25,8 +24,7 @@ from requorum.facts.shell import CTL, PROBE
 from requorum.facts.state.api import Hash
 from requorum.facts.state.key_pages import PAGES, encode_bounds
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError
-
-Found = TypeVar("Found")
+from requorum.threads import read_each
 
 _ATTEMPTS = 4
 _PAGES_FETCHED = 3
@@ -58,7 +56,7 @@ def _compare_cluster(remotes: Mapping[str, Remote], reached: Mapping[str, HostFa
     now = {name: status.revision for name, status in statuses.items()}
     for _ in range(_ATTEMPTS):
         with suppress(*_FAILURES):
-            before, now = now, _each(list(now), members.revision)
+            before, now = now, read_each(now, members.revision)
             groups = sorted(members.groups(before, now), key=lambda group: (-len(group.hosts), group.hosts))
             split = [group.hosts for group in groups]
             if len(split) == 1 or split == earlier:
@@ -67,11 +65,6 @@ def _compare_cluster(remotes: Mapping[str, Remote], reached: Mapping[str, HostFa
                 return {name: replace(reached[name], agreement=group) for group in groups for name in group.hosts}
             earlier = split
     return {}
-
-
-def _each(names: Sequence[str], read: Callable[[str], Found]) -> dict[str, Found]:
-    with ThreadPoolExecutor(max_workers=len(names)) as pool:
-        return dict(zip(names, pool.map(read, names), strict=True))
 
 
 @dataclass(frozen=True)
@@ -97,11 +90,13 @@ class _Members:
         remotes, facts = self.remotes, self.facts
         if all(facts[name].supports_hash for name in names):
             with suppress(UnexpectedOutputError):
-                found = _each(names, lambda name: hash_store(remotes[name], facts[name], revision, or_current=False))
+                found = read_each(
+                    names, lambda name: hash_store(remotes[name], facts[name], revision, or_current=False)
+                )
                 if len({one.compact_revision for one in found.values()}) == 1:
                     return found
         bounds = page_bounds(remotes[names[0]], facts[names[0]])
-        return _each(names, lambda name: hash_keys(remotes[name], facts[name], revision, bounds))
+        return read_each(names, lambda name: hash_keys(remotes[name], facts[name], revision, bounds))
 
     def with_differences(self, groups: Sequence[Agreement], revisions: Mapping[str, int]) -> list[Agreement]:
         """Add the differing keys, and what they show about skipped writes. Clients can hide a small lag in revisions."""
@@ -132,7 +127,9 @@ class _Members:
         bounds = encode_bounds(page_bounds(self.remotes[two[0]], self.facts[two[0]]))
 
         def pages(through: str) -> dict[str, str]:  # Each page is one line.
-            return _each(two, lambda n: self._run(n, f"{PAGES}PATIENCE=60s\npages {revisions[n]} | {through}", bounds))
+            return read_each(
+                two, lambda n: self._run(n, f"{PAGES}PATIENCE=60s\npages {revisions[n]} | {through}", bounds)
+            )
 
         sums = [text.splitlines() for text in pages("SHELL=/bin/sh split -l 1 --filter=cksum").values()]
         numbers = [number for number, (one, other) in enumerate(zip(*sums, strict=True), 1) if one != other]

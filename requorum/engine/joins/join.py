@@ -6,7 +6,6 @@ import json
 import shlex
 import threading
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 from requorum import progress
@@ -24,6 +23,7 @@ from requorum.facts.shell import CTL
 from requorum.facts.state.api import LEARNER_REFUSAL
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
+from requorum.threads import read_each
 
 
 class Learner:
@@ -86,10 +86,8 @@ class Learner:
             if LEARNER_REFUSAL not in error.found:
                 raise
         remotes = self._cluster.run.remotes
-        own, other = (
-            (remotes[self._etcd.name], conf.snap_dir),
-            (remotes[survivor.name], survivor.surveyed.conf.snap_dir),
-        )
+        own = remotes[self._etcd.name], conf.snap_dir
+        other = remotes[survivor.name], survivor.surveyed.conf.snap_dir
         # Under constant writes a database cannot be read. The members' hashes are still compared after the promotion.
         if have_common_record(own, self._revision, other) is False:
             return f"The learner's database lacks the survivor's newest record up to revision {self._revision}."
@@ -141,9 +139,8 @@ def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:
 def unhealthy_peers(cluster: Cluster, etcd: EtcdMember) -> list[str]:
     """Return the other members that are unhealthy now. Restarting `etcd` while there are any may lose quorum."""
     others = [name for name in cluster.run.hosts(Role.FINAL_MEMBERS) if name != etcd.name]
-    with ThreadPoolExecutor(max_workers=max(1, len(others))) as pool:
-        health = list(pool.map(lambda name: cluster.member(name).is_healthy(), others))
-    return [name for name, is_healthy in zip(others, health, strict=True) if not is_healthy]
+    health = read_each(others, lambda name: cluster.member(name).is_healthy())
+    return [name for name in others if not health[name]]
 
 
 def read_catch_up(run: Run, etcd: EtcdMember) -> tuple[int, ...]:

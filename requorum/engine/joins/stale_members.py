@@ -38,6 +38,7 @@ from requorum.remote.connection import connect
 from requorum.remote.control_lock import LockedError
 from requorum.remote.dialler import BRIEF_SECONDS, Dialler
 from requorum.remote.endpoint import resolve
+from requorum.threads import map_concurrently
 
 Seen = TypeVar("Seen")
 
@@ -253,8 +254,7 @@ def _unreachable_hosts(run: Run) -> list[EtcdHost]:
 
 
 def _run_concurrently(probes: Sequence[Callable[[], Sequence[Seen]]]) -> list[Seen]:
-    with ThreadPoolExecutor(max_workers=max(1, len(probes))) as pool:
-        return [seen for results in pool.map(lambda probe: probe(), probes) for seen in results]
+    return [seen for results in map_concurrently(lambda probe: probe(), probes) for seen in results]
 
 
 def _probe_ssh(host: EtcdHost, surveyor: Surveyor, dialler: Dialler | None) -> list[str]:

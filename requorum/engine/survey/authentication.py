@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cache
 from typing import TypeVar
@@ -19,6 +18,7 @@ from requorum.facts.state.login import ClientCertificate
 from requorum.inventory import EtcdAuth
 from requorum.problems import Problem
 from requorum.remote import Remote, harmless
+from requorum.threads import map_concurrently
 
 Parsed = TypeVar("Parsed")
 
@@ -97,12 +97,11 @@ class LoginCheck:
         return [one for facts, own in pairs for one in authentication.check_common_name(facts, self.auth, own, is_root)]
 
     def _certificates(self, hosts: list[HostFacts]) -> list[tuple[HostFacts, ClientCertificate]]:
-        def read(facts: HostFacts) -> ClientCertificate:
+        def read(facts: HostFacts) -> tuple[HostFacts, ClientCertificate]:
             remote = self.remotes[facts.name]
-            return _read(remote, login.CERTIFICATE_COMMAND, login.parse_certificate, "the client certificate")
+            return facts, _read(remote, login.CERTIFICATE_COMMAND, login.parse_certificate, "the client certificate")
 
-        with ThreadPoolExecutor(max_workers=max(1, len(hosts))) as pool:
-            return list(zip(hosts, pool.map(read, hosts), strict=True))
+        return map_concurrently(read, hosts)
 
 
 def is_auth_enabled(remote: Remote) -> bool:

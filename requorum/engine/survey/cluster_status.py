@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from cryptography import x509
 
 from requorum.backups.catalog import open_backups
-from requorum.diagnosis.preflight.capacity import quota_bytes
+from requorum.diagnosis.preflight.capacity import database_bytes, quota_bytes
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.backups.catalog import backups_location
 from requorum.facts.host import HostFacts
@@ -40,7 +40,7 @@ class ClusterStatus:
 
 def cluster_status(inventory: Inventory, reached: Collection[HostFacts], diagnosis: Diagnosis) -> ClusterStatus:
     """Return the status from a survey and the control node's backups. No host is contacted."""
-    sizes = [(size, quota_bytes(facts)) for facts in reached if (size := _database_bytes(facts)) is not None]
+    sizes = [(database_bytes(f), quota_bytes(f)) for f in reached if f.api.status or (f.data and f.data.db)]
     fullest = max(sizes, key=lambda one: (one[0] / one[1] if one[1] else 0, one[0])) if sizes else (None, None)
     expiries = [(end, facts.machine.clock) for facts in reached for end in _certificate_expiries(facts)]
     taken_at = _backup_time(inventory)
@@ -61,12 +61,6 @@ def _tolerated_failures(members: Collection[HostFacts]) -> int | None:
     ids = {api.status.member_id for api in healthy if api.status}
     lists = [api.members for api in healthy if api.members]
     return min((max(0, len(ids & {voter.id for voter in one.voters}) - one.quorum) for one in lists), default=None)
-
-
-def _database_bytes(facts: HostFacts) -> int | None:
-    if facts.api.status is not None:
-        return facts.api.status.db_bytes
-    return facts.data.db.size if facts.data is not None and facts.data.db is not None else None
 
 
 def _certificate_expiries(facts: HostFacts) -> Iterator[int]:

@@ -18,7 +18,9 @@ from requorum.procedures.abort.rules import member_lines
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:
     if isinstance(facts, UnreachableHost):
         return (("unreachable", facts.reason), ("next", facts.advice))
-    shared = [*(client.summary for client in facts.clients.values()), *_describe_lock(facts)]
+    shared = [client.summary for client in facts.clients.values()]
+    if (lock := facts.lock).run:
+        shared.append(("lock", f"{lock.description}; it {'is running' if lock.alive else 'has ended'}"))
     if isinstance(facts, ClientHostFacts):
         return (("etcd", "none (client-only host)"), ("host name", facts.machine.hostname), *shared)
     rows = [
@@ -57,11 +59,6 @@ def _is_force_pending(facts: HostFacts) -> bool:
     else:
         now = {member.id for member in facts.data.eventual_members} if facts.data and not facts.data.error else set()
     return len(before) > 1 and before <= now and not facts.forced
-
-
-def _describe_lock(facts: AnyFacts) -> list[tuple[str, str]]:
-    lock = facts.lock
-    return [("lock", f"{lock.description}; it {'is running' if lock.alive else 'has ended'}")] if lock.run else []
 
 
 def _describe_v2(facts: HostFacts) -> str:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import combinations
 
@@ -21,6 +20,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
 from requorum.facts.state.database import read_database
 from requorum.remote import Remote, RemoteError, harmless
+from requorum.threads import map_concurrently
 
 
 def read_histories(
@@ -29,27 +29,26 @@ def read_histories(
     """Return the facts with `live_data` and `unrelated_to` filled in where needed. `read` reads a data directory."""
     found = {name: replace(facts, live_data=None) for name, facts in reached.items()}
     healthy = [facts for facts in found.values() if facts.api.is_healthy]
-    if healthy and _is_in_doubt(list(found.values())):
-        with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
-            has_new_cluster = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in found.values())
-            # A member with data has run, so a quorum that has never heard from it is another cluster.
-            unheard = {member.id for facts in healthy for member in facts.members if not member.client_urls}
-            has_new_cluster |= any(
-                f.data and f.data.node_id in unheard and not f.data.unwritten for f in found.values()
-            )
-            is_split = len(group_by_history(find_contenders(list(found.values())))) > 1
-            if (
-                is_split
-                or has_new_cluster
-                or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy))
-            ):
-                live = pool.map(
-                    lambda f: _read_busy(remotes[f.name], f) if f.advisor.implies_control_plane else read(f), healthy
-                )
-                found |= {f.name: replace(f, live_data=data) for f, data in zip(healthy, live, strict=True)}
-                unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
-                found |= {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
-    return found
+    hosts = list(found.values())
+    if not healthy or not _is_in_doubt(hosts):
+        return found
+    has_new_cluster = any(f.data is not None and (is_founder(f.data) or is_restored(f)) for f in hosts)
+    # A member with data has run, so a quorum that has never heard from it is another cluster.
+    unheard = {member.id for facts in healthy for member in facts.members if not member.client_urls}
+    has_new_cluster |= any(f.data and f.data.node_id in unheard and not f.data.unwritten for f in hosts)
+    is_split = len(group_by_history(find_contenders(hosts))) > 1
+    if not (
+        is_split or has_new_cluster or any(map_concurrently(lambda f: _has_short_wal(remotes[f.name], f), healthy))
+    ):
+        return found
+
+    def with_live_data(facts: HostFacts) -> HostFacts:
+        data = _read_busy(remotes[facts.name], facts) if facts.advisor.implies_control_plane else read(facts)
+        return replace(facts, live_data=data)
+
+    found |= {facts.name: facts for facts in map_concurrently(with_live_data, healthy)}
+    unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
+    return found | {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
 
 
 def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:

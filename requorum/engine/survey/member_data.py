@@ -223,14 +223,14 @@ def _unapplied(
         raise DataError(
             f"etcd cannot start: the database is behind snapshot {received} of the WAL, and {path} is missing"
         )
-    newest = SEGMENTS
+    newest, first_needed = SEGMENTS, max(data.consistent_index, log.snapshot_index) + 1
     while True:
         with wal_cache.segments(remote, facts.conf.wal_dir, newest) as (segments, scan):
             reread, entries = scan.read(segments, data.consistent_index)
             has_grown = reread.end != log.end or reread.commit != log.commit
             if (reread.last_term, reread.last_index) != data.last if may_vote else has_grown:
                 raise DataError("the WAL has changed since it was read: is etcd running?")
-            is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
+            is_short = reread.needs_more or reread.first_index is None or reread.first_index > first_needed
             if not is_short or len(segments) < newest:
                 sha256 = wal_cache.sha256_of(dict(segments)[log.end.segment], log.end.offset)
                 yield _Unapplied(entries, sha256, path)
@@ -281,11 +281,6 @@ def fetch_database(remote: Remote, path: str, directory: Path, *, is_serving: bo
     except transfer.MALFORMED as error:
         raise DataError(f"{path} was fetched but cannot be decompressed: {error}") from None
     return image
-
-
-def entries_from(data: DataDir) -> int:
-    """Return the index of the first WAL entry that a prediction needs."""
-    return max(data.consistent_index or 0, data.log.snapshot_index if data.log else 0) + 1
 
 
 @contextmanager

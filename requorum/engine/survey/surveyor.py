@@ -65,6 +65,7 @@ from requorum.remote import lock as hostlock
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError, describe_read
 from requorum.remote.dialler import BRIEF_SECONDS
 from requorum.runtimes.registry import parse_unit
+from requorum.threads import read_each
 
 Found = TypeVar("Found")
 
@@ -123,9 +124,7 @@ class _Readers:
                 with self._lock:
                     self._pending.pop(name, None)
 
-        hosts = list(names)
-        with ThreadPoolExecutor(max_workers=max(1, len(hosts))) as pool:
-            return dict(zip(hosts, pool.map(tracked, hosts), strict=True))
+        return read_each(names, tracked)
 
 
 @dataclass(frozen=True)
@@ -532,7 +531,8 @@ def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) 
 def foreign_urls(reached: Sequence[HostFacts]) -> list[str]:
     """Return the member URLs that these hosts know of and that belong, or used to belong, to none of them."""
     former = {address for facts in reached if facts.move for address in facts.move.former}
-    urls = set().union(*map(_known_urls, reached)) - set().union(*map(_own_urls, reached))
+    own = {url for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls, *(f.move.listed if f.move else ()))}
+    urls = set().union(*map(_known_urls, reached)) - own
     return sorted(url for url in urls if host_of(url) not in former)
 
 
@@ -552,10 +552,6 @@ def _known_urls(facts: HostFacts) -> set[str]:
             advice="Correct that line on the host, then run the same command again. etcd does not need a restart.",
         )
     return urls | facts.urls_of_members
-
-
-def _own_urls(facts: HostFacts) -> set[str]:
-    return {*facts.conf.peer_urls, *facts.conf.client_urls, *(facts.move.listed if facts.move else ())}
 
 
 def _parse_host(

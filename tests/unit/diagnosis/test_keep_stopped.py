@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum import invocation
-from requorum.diagnosis.keep_stopped import keep_stopped_command, stays_stopped
+from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.deployment.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -143,12 +143,13 @@ def test_command_that_keeps_etcd_stopped(state: Unit, command: str, down: bool) 
     host = facts(0, unit=state)
     assert stays_stopped(host) is down
     if not down:
-        assert keep_stopped_command(host) == command
+        assert host.advisor.keep_stopped_command(host) == command
 
 
 def test_process_without_a_unit_is_killed_by_its_pid() -> None:
     by_hand = facts(0, unit=unit(STOPPED, load="not-found", file_state=""), processes=(process(),))
-    assert (stays_stopped(by_hand), keep_stopped_command(by_hand)) == (False, "kill 100")
+    assert not stays_stopped(by_hand)
+    assert by_hand.advisor.keep_stopped_command(by_hand) == "kill 100"
 
 
 @pytest.mark.parametrize(
@@ -166,7 +167,10 @@ def test_etcd_started_by_hand_is_stopped_too(group: str, more: str) -> None:
     """Disabling the unit does not stop it, so the same advice would be repeated for ever."""
     state = replace(unit(STOPPED, file_state="disabled"), main_pid=0)
     by_hand = facts(0, unit=state, processes=(replace(process(), group=group),))
-    assert (stays_stopped(by_hand), keep_stopped_command(by_hand)) == (False, f"systemctl disable --now etcd{more}")
+    assert (stays_stopped(by_hand), by_hand.advisor.keep_stopped_command(by_hand)) == (
+        False,
+        f"systemctl disable --now etcd{more}",
+    )
 
 
 # Stale members, when the run refuses before it can fence them

@@ -14,7 +14,7 @@ from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, StartEtcd, StopEtcd
 from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
 from requorum.diagnosis.preflight.hosts import check_host
-from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles
+from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config import env_file
@@ -61,6 +61,10 @@ POD_HOST = facts(0, unit=pod_unit())
 CONTAINER_HOST = facts(0, unit=container_unit())
 STOP = StopEtcd(ONE, unit=UNIT, container="etcd_container")
 START = StartEtcd(ONE, unit=UNIT, poll=True)
+
+
+def runtime_obstacles(host):
+    return host.advisor.obstacles(host)
 
 
 def found(*, starts: bool = True, fenced: bool = False) -> Baseline:

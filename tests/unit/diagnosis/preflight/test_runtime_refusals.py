@@ -9,7 +9,7 @@ import pytest
 
 from requorum.diagnosis.health import check_starts_at_boot
 from requorum.diagnosis.preflight.hosts import check_host
-from requorum.diagnosis.preflight.runtime import runtime_conflicts, runtime_obstacles
+from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.deployment.runtime import ASIDE, MANIFEST, RuntimeFacts
 from tests.unit.builders import STOPPED, data, emptied, facts, inventory, machine, name, process, survey, unit
@@ -66,3 +66,7 @@ def test_unrelated_containerized_etcd_is_ignored(groups: list[str]) -> None:
     """Its data directory may have the same path inside its container. The member itself starts as usual."""
     running = tuple(replace(process(), group=f"/system.slice/{group}") for group in groups)
     assert runtime_obstacles(facts(0, processes=running)) == []
+
+
+def runtime_obstacles(host):
+    return host.advisor.obstacles(host)
