@@ -196,8 +196,8 @@ MODULES: dict[str, dict[str, str]] = {
     "stages.plugin": {"pytest_plugins": "requorum._compat._PLUGINS"},
     "v2_store": {"V2Store": "requorum.procedures.v2.fixture.V2Store"},
     "way_back": {
-        "dropped_voter": "requorum.engine.joins.rollback.dropped_voter",
-        "refuse_more_voters": "requorum.engine.joins.rollback.require_no_other_voters",
+        "dropped_voter": "requorum.engine.joins.join.dropped_voter",
+        "refuse_more_voters": "requorum.engine.joins.join.require_no_other_voters",
     },
     "wellness": {
         "CERTIFICATE_DAYS": "requorum.diagnosis.health.CERTIFICATE_DAYS",

@@ -71,8 +71,14 @@ from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, che
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
 from requorum.engine.host import Host
-from requorum.engine.joins.join import Learner, is_restarted_later, showing_catch_up, unhealthy_peers
-from requorum.engine.joins.rollback import dropped_voter, require_no_other_voters
+from requorum.engine.joins.join import (
+    Learner,
+    dropped_voter,
+    is_restarted_later,
+    require_no_other_voters,
+    showing_catch_up,
+    unhealthy_peers,
+)
 from requorum.engine.joins.stale_members import (
     check_no_data_returned,
     check_none_returned,

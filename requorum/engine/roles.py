@@ -11,13 +11,13 @@ from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.joins.survivor_restart import can_restart_last, has_led_a_join
 from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.inventory import Inventory
+from requorum.operations.membership import has_learners
 from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.certificates.orders import CertificateOrder
 from requorum.procedures.quota.rules import is_out_of_space
@@ -346,3 +346,41 @@ def _can_force_on_copy(facts: HostFacts, bump: DatabaseBump | Restore | None) ->
     which etcd would consider done after a bump.
     """
     return isinstance(bump, DatabaseBump) and not has_alarm(facts, "CORRUPT") and not is_out_of_space(facts)
+
+
+_QUORUM_WITHOUT_ONE = 3
+"""The smallest cluster that accepts writes while one member restarts."""
+
+
+def can_restart_last(survivor: HostFacts, members: Sequence[HostFacts], hosts: Sequence[AnyFacts]) -> bool:
+    """Return whether a forced survivor can keep running until the other `members` carry the quorum.
+
+    etcd reads the flag only at a start, and it leaves every start path as soon as the process serves. So that process may
+    lead the joins, provided that nothing can start it again with its own arguments and that its timers suit a cluster.
+    That excludes:
+
+    - Fewer than three members. The restart would stop writes in any case.
+    - Members without learners. Each join stops writes then, and a failed one needs another forced start.
+    - A container or a pod, whose own arguments keep the flag, and an etcd that a wrapper could start again.
+    - Clients on `hosts` that the recovery points at the survivor alone. They would lose it a second time.
+    """
+    return (
+        len(members) >= _QUORUM_WITHOUT_ONE
+        and has_learners(survivor, members)
+        and survivor.advisor.can_lead_joins_while_forced(survivor)
+        and not any(client_roles(facts) for facts in hosts)
+    )
+
+
+def has_led_a_join(survivor: HostFacts) -> bool:
+    """Return whether an earlier run has left the forced process running with other voters.
+
+    They may need it for the quorum, so its restart waits until this run has completed the joins.
+    """
+    listed = survivor.api.members
+    return (
+        survivor.forced
+        and listed is not None
+        and len(listed.voters) > 1
+        and survivor.advisor.can_lead_joins_while_forced(survivor)
+    )

@@ -20,8 +20,7 @@ from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
-from requorum.engine.survey.discovery import Hints, discover
-from requorum.engine.survey.foreign import ForeignEtcdError
+from requorum.engine.survey.discovery import ForeignEtcdError, Hints, discover
 from requorum.engine.survey.histories import find_unrelated, have_common_record, read_histories
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled

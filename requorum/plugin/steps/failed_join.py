@@ -6,7 +6,7 @@ from requorum import operations
 from requorum.changes.executor import Executor
 from requorum.diagnosis.preflight.capacity import seconds_to_load
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.engine.joins.rollback import dropped_voter, require_no_other_voters
+from requorum.engine.joins.join import dropped_voter, require_no_other_voters
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until_writable

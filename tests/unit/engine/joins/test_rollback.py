@@ -11,7 +11,7 @@ import pytest
 
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.joins.rollback import dropped_voter, more_voters
+from requorum.engine.joins.join import dropped_voter, more_voters
 from requorum.engine.run import Run
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange

@@ -13,8 +13,7 @@ from requorum.diagnosis.preflight.capacity import LARGE_BYTES
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.joins.join import is_restarted_later
-from requorum.engine.joins.survivor_restart import can_restart_last
-from requorum.engine.roles import Role
+from requorum.engine.roles import Role, can_restart_last
 from requorum.engine.run import Run
 from requorum.etcd.config.unit_force import ENVIRONMENT
 from requorum.facts.deployment.runtime import RuntimeFacts
