@@ -9,6 +9,7 @@ from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
 from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import MEASURE
 from requorum.facts.state.key_pages import PAGES
 
 _PEER = "http://127.0.0.1:2380"
@@ -96,14 +97,12 @@ def hash_script(facts: HostFacts, database: str, db: Db, scratch: str, query: st
     version, disk, memory = facts.machine.etcd_version, db.size * 5 // 4 + _SPARE, db.size // 4 + _SPARE
     query = f"ctl get requorum/probe > /dev/null || return  # waits for the election\n{query}"
     return f"""#: hash a copy of the database in a sandbox, and remove it
-{define_functions(version)}
+{define_functions(version)}{MEASURE}
 hash_copy() {{
 {sandbox.prepare(quote(scratch), quote(database), version, int(progress.seconds_for(db.size, base=0)))}
 cat > "$scratch/bounds" || return 1
-[ "$(df -Pk "$scratch" | awk 'END {{print $4}}')" -ge {disk >> 10} ] || {{
-  echo "too little disk space for a sandbox" >&2; return 1; }}
-awk '$1 == "MemAvailable:" && $2 < {memory >> 10} {{exit 1}}' /proc/meminfo || {{
-  echo "too little memory for a sandbox" >&2; return 1; }}
+measure "$scratch" && ((free >= {disk})) || {{ echo "too little disk space for a sandbox" >&2; return 1; }}
+((memory < 0 || memory >= {memory})) || {{ echo "too little memory for a sandbox" >&2; return 1; }}
 echo 1000 > /proc/self/oom_score_adj
 {restore(database)}
 {answer(query, auth_enabled=db.auth_enabled)}

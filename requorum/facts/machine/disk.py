@@ -1,4 +1,4 @@
-"""Detect a full disk: one without free blocks or without free inodes."""
+"""Measure the room on a host, and detect a full disk: one without free blocks or without free inodes."""
 
 from __future__ import annotations
 
@@ -9,6 +9,21 @@ MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
 FULL_DISK_ERRORS = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
 """The error messages with which commands and etcd report a full disk."""
+
+MEASURE = r"""
+measure() {  # The device and the mount point may contain spaces, so the columns are counted from the percentage.
+  local at=$1 report sizes=' ([0-9]+) +[0-9]+ +(-?[0-9]+) +([0-9]+%|-) '
+  missing=0
+  while [ ! -d "$at" ]; do at=$(dirname "$at") missing=$((missing + 1)); done
+  report=$(df -Pk "$at") && [[ $report =~ $sizes ]] || return 1
+  total=$((BASH_REMATCH[1] * 1024)) free=$((BASH_REMATCH[2] * 1024))
+  memory=$(($(awk '$1 == "MemAvailable:" {kib = $2} END {print kib == "" ? -1 : kib}' /proc/meminfo) * 1024))
+}
+"""
+"""Shell: `measure DIRECTORY` sets the bytes `total` and `free` of its disk, and the available `memory` (negative if unknown).
+
+It sets `missing` to the number of last directories of the path that do not exist, and measures their parent instead.
+"""
 
 
 def command(paths: Iterable[str]) -> str:

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import PurePosixPath
-from shlex import quote
 
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError
@@ -30,7 +29,6 @@ RESERVE = 512 << 20
 """The bytes of memory, and of space, that must remain for the member."""
 KUBELET_SHARE = 0.15
 """By default, the kubelet evicts pods when less than this share of its disk is free."""
-_AVAILABLE_KIB = """awk '$1 ~ /^Mem(Free|Available):/ {kib = $2} END {print kib}' /proc/meminfo"""
 
 
 def try_restore(inventory: Inventory, snapshot: Snapshot) -> tuple[list[Problem], str]:
@@ -86,11 +84,11 @@ def check_room(remote: Remote, snapshot: Snapshot, directory: PurePosixPath, sha
     """Return a problem for memory and for space, if the host lacks it. `share` of the disk must remain.
 
     Raises SnapshotError and RemoteError."""
-    kib = remote.run(harmless(_AVAILABLE_KIB)).stdout.strip()
-    memory, disk = int(kib) << 10 if kib.isdecimal() else 0, Upload(remote, snapshot, directory).inspect()
-    existing = quote(str([directory, *directory.parents][disk.missing_directories]))
-    total = remote.run(harmless(f"df -P -B1 {existing} | awk 'NR == 2 {{print $(NF - 4)}}'")).stdout.strip()
-    space, reserve = disk.free, RESERVE + int(share * int(total if total.isdecimal() else disk.free))
+    disk = Upload(remote, snapshot, directory).inspect()
+    memory, space, reserve = disk.memory, disk.free, RESERVE + int(share * disk.total)
+    if memory < 0:  # An old kernel reports only the unused memory.
+        kib = remote.run(harmless("awk '$1 == \"MemFree:\" {print $2}' /proc/meminfo")).stdout.strip()
+        memory = int(kib) << 10 if kib.isdecimal() else 0
     problems = []
     if memory < (needed := snapshot.size + RESERVE):
         summary = f"It has {size(memory)} of memory available, and the restore test needs {size(needed)}."

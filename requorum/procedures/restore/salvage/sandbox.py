@@ -19,6 +19,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import MEASURE
 from requorum.problems import Problem
 from requorum.procedures.restore.preflight import check_versions
 from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs
@@ -66,7 +67,7 @@ class HostSandbox(Sandbox):
         if result.exit != 0:
             raise self._failure(result.stderr)
         missing, disk, memory = map(int, result.stdout.split())
-        require(check_capacity(facts.name, parent, base_size, wal_size, disk=disk << 10, memory=memory << 10))
+        require(check_capacity(facts.name, parent, base_size, wal_size, disk=disk, memory=memory))
         try:
             yield work
         finally:
@@ -127,18 +128,10 @@ clean && rm -rf --one-file-system -- {quote(str(work))} || exit 1{empty}"""
 
 
 def capacity_script(work: PurePosixPath) -> str:
-    """Return the script that removes what a killed replay has left, and prints three numbers.
-
-    They are the number of missing parent directories, and the free disk space and memory in KiB. Unknown memory is -1.
-    """
+    """Return the script that removes what a killed replay has left, and prints three results of `MEASURE`."""
     return f"""#: measure the free space and memory for a replay
-{cleanup_script(work)}
-set -o pipefail
-directory={quote(str(work.parent))} missing=0
-while [ ! -d "$directory" ]; do directory=$(dirname "$directory") missing=$((missing + 1)); done
-disk=$(df -Pk "$directory" | awk 'NR == 2 {{print $(NF - 2)}}') || exit 1
-memory=$(awk '$1 == "MemAvailable:" {{print $2}}' /proc/meminfo)
-echo $missing "$disk" "${{memory:--1}}\""""
+{cleanup_script(work)}{MEASURE}
+measure {quote(str(work.parent))} && echo $missing $free $memory"""
 
 
 def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, log: SandboxLog, seconds: int) -> str:

@@ -26,6 +26,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.facts.deployment.runtime import TOOLS
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import system as machine
+from requorum.facts.machine.disk import MEASURE
 from requorum.facts.restore import has_restored_data
 from requorum.problems import Problem
 from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
@@ -51,6 +52,9 @@ class Destination:
     """In bytes, counting what a killed upload has left as free."""
     missing_directories: int
     """How many of the last directories of the path do not exist."""
+    total: int
+    memory: int
+    """The available bytes of the host; negative if they are unknown."""
 
 
 @dataclass(frozen=True)
@@ -74,18 +78,16 @@ directory={quote(str(self.directory))} file={quote(str(self.path))} expected={se
     def inspect(self) -> Destination:
         """Read the state of the backup directory. Raises SnapshotError and RemoteError."""
         script = f"""#: look for the snapshot, and measure the free space for it
-{self._preamble}
-there=0 missing=0 left=0
+{self._preamble}{MEASURE}
+there=0 left=0
 [ ! -f "$file" ] || [ "$(rq_watch_read "Verify the snapshot" {self.snapshot.size} digest < "$file")" != $expected ] || there=1
 [ ! -f "$file.part" ] || left=$(stat -c %s "$file.part")
-while [ ! -d "$directory" ]; do directory=$(dirname "$directory") missing=$((missing + 1)); done
-free=$(df -P -B1 "$directory" | awk 'NR == 2 {{print $(NF - 2)}}') || exit 1
-echo $there $((free + left)) $missing"""
+measure "$directory" && echo $there $((free + left)) $missing $total $memory"""
         result = self.remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
-        there, free, missing = map(int, result.stdout.split())
-        return Destination(bool(there), free, missing)
+        there, *numbers = map(int, result.stdout.split())
+        return Destination(bool(there), *numbers)
 
     def send(self) -> None:
         """Copy the snapshot to the host. The host that it came from copies its own file. Raises SnapshotError and RemoteError."""
