@@ -82,7 +82,7 @@ MODULES: dict[str, dict[str, str]] = {
     "operations.backup": {
         "keep_configuration": "requorum.operations.backup.back_up_configuration",
         "keep_data": "requorum.operations.backup.back_up_data",
-        "keep_v2": "requorum.operations.backup.back_up_v2",
+        "keep_v2": "requorum.procedures.v2.operations.back_up_v2",
         "remove_half_copies": "requorum.operations.backup.remove_partial_copies",
     },
     "operations.certificates": {

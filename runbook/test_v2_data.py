@@ -49,9 +49,9 @@ def test_back_up_v2(host: Host, cluster: Cluster, v2: V2Store) -> None:
         # Without quorum, a member that has restarted since the survey no longer serves v2 requests.
         facts = replace(host.facts, v2=host.etcd.read_facts("v2").v2) if v2.is_quorum_lost else host.facts
         if is_deferred:
-            executor.apply(operations.backup.list_v2_keys(facts, cluster.backup))
+            executor.apply(operations.v2.list_v2_keys(facts, cluster.backup))
         else:
-            executor.apply(operations.backup.back_up_v2(facts, cluster.backup, running=not v2.is_quorum_lost))
+            executor.apply(operations.v2.back_up_v2(facts, cluster.backup, running=not v2.is_quorum_lost))
     with postcondition("the copied data has every v2 key that the member serves"):
         require(v2.check_backup(host.etcd, cluster.backup.v2_lists(host.facts) if is_deferred else None))
         if not is_deferred:
@@ -68,7 +68,7 @@ def test_finish_v2_backup(host: Host, v2: V2Store) -> None:
     ) as executor:
         if deferred:
             facts = host.facts if host.facts.v2.there else replace(host.facts, v2=host.etcd.read_facts("v2").v2)
-            executor.apply(operations.backup.back_up_v2(facts, deferred.paths, running=False, deferred=True))
+            executor.apply(operations.v2.back_up_v2(facts, deferred.paths, running=False, deferred=True))
     with postcondition("the backup has the keys of the copied data, or the report says what to use instead"):
         if deferred:
             report_backup(host, deferred)

@@ -16,6 +16,7 @@ from requorum.procedures.bump import operations as bump
 from requorum.procedures.certificates import operations as certificates
 from requorum.procedures.quota import operations as space
 from requorum.procedures.restore import operations as restore
+from requorum.procedures.v2 import operations as v2
 
 __all__ = [
     "addresses",
@@ -32,4 +33,8 @@ __all__ = [
     "restart",
     "restore",
     "space",
+    "v2",
 ]
+
+# The steps of earlier releases find these among the other backups.
+vars(backup).update(back_up_v2=v2.back_up_v2, list_v2_keys=v2.list_v2_keys)

@@ -20,11 +20,10 @@ from requorum.changes.backup import (
 from requorum.changes.fetch import FetchTree
 from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.settings import ReloadSettings
-from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes, seconds_to_load
+from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.facts.host import HostFacts
-from requorum.procedures.v2.changes import BackUpV2
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
 
@@ -124,7 +123,7 @@ def _raft_position(facts: HostFacts) -> str:
     return _wal_position(facts) or (f"{status.raft_term}.{status.raft_index}-" if status is not None else "")
 
 
-def _fetch(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths, size: int = 0) -> list[Change]:
+def fetch_copy(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths, size: int = 0) -> list[Change]:
     """Fetch a copy to the control node, so that one backup is stored away from the host."""
     archive = paths.fetched_copy(facts.name, label)
     return [FetchTree(facts.name, str(copy), str(archive), size=size)] if archive else []
@@ -154,7 +153,7 @@ def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[s
     optional = tuple(sorted(path for path in {*conf.referenced_files, *extra} if not _is_in_tree(path)))
     tree = (facts.name, str(CONFIGURATION), str(paths.configuration))
     copy = CopyConfiguration(*tree, required=required, optional=optional) if required or optional else CopyTree(*tree)
-    return [copy, *_fetch(facts, paths.configuration, "config", paths)]
+    return [copy, *fetch_copy(facts, paths.configuration, "config", paths)]
 
 
 def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfig) -> list[Change]:
@@ -201,7 +200,7 @@ def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
         copy = CopyTree(
             facts.name, source, str(place), size=size, saves_status=has_database, saves_hash=has_database and can_hash
         )
-        changes += [copy, *_fetch(facts, place, label, paths, size)]
+        changes += [copy, *fetch_copy(facts, place, label, paths, size)]
     return changes
 
 
@@ -228,41 +227,4 @@ def save_snapshot(facts: HostFacts, paths: BackupPaths, when: str) -> list[Chang
     save = snapshot_change(facts, str(place))
     if isinstance(save, SaveSnapshot):
         save = replace(save, size=size, saves_status=True)
-    return [save, *_fetch(facts, place, label, paths, size)]
-
-
-def list_v2_keys(facts: HostFacts, paths: BackupPaths) -> list[Change]:
-    """List the v2 keys of a member without quorum and of its copy: the part of `back_up_v2` that a forced start depends on."""
-    return [
-        replace(change, to=str(paths.v2_lists(facts)), by_etcdctl=False)
-        for change in back_up_v2(facts, paths, running=False)
-        if isinstance(change, BackUpV2)
-    ]
-
-
-def back_up_v2(facts: HostFacts, paths: BackupPaths, *, running: bool, deferred: bool = False) -> list[Change]:
-    """Run the v2 API's `etcdctl backup`, and list the keys of each copy. Does nothing if the v2 API is disabled.
-
-    With `running`, the cluster has quorum and the member's own directory is read. Otherwise the copy from `back_up_data` is.
-    With `deferred`, the member has been forced since that copy, and its keys are taken from `list_v2_keys`.
-    """
-    if not facts.enables_v2 or not facts.has_data:
-        return []
-    data_dir, wal_dir = facts.conf.data_dir, facts.conf.wal_dir
-    source, wal = (data_dir, wal_dir) if running else (str(paths.data(facts)), str(paths.wal(facts)))
-    backup = BackUpV2(
-        facts.name,
-        source,
-        "" if wal_dir == f"{data_dir}/member/wal" else wal,
-        data_dir,
-        str(paths.v2(facts)),
-        str(paths.sandbox),
-        facts.machine.etcd_version,
-        running=running,
-        serves=facts.v2.served and not deferred,
-        lists=str(paths.v2_lists(facts)) if deferred else "",
-        by_etcdctl=facts.v2.supports_backup,
-        loading=seconds_to_load(facts),
-        database=str(paths.snapshot("before", facts) / "snapshot.db") if running else "",
-    )
-    return [backup, *_fetch(facts, paths.v2(facts), paths.v2_label, paths)]
+    return [save, *fetch_copy(facts, place, label, paths, size)]

@@ -42,6 +42,7 @@ from requorum.procedures.backup import rules as backup_source
 from requorum.procedures.backup.hosts import open_remotes, survey_hosts, workspace
 from requorum.procedures.backup.lineage import find_bumps, find_predecessors
 from requorum.procedures.backup.verification import read_saved_snapshot, verify_v2
+from requorum.procedures.v2.operations import back_up_v2
 from requorum.remote import Remote, RemoteError, Result, harmless
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read
@@ -259,7 +260,7 @@ class _Job:
         try:
             if not facts.enables_v2:
                 raise DataError("its member does not enable the v2 API, and those that do could not write the backup")
-            self._apply(operations.back_up_v2(facts, self._paths(facts.name), running=True))
+            self._apply(back_up_v2(facts, self._paths(facts.name), running=True))
             count, notes = verify_v2(self._part / fetched)
         except (ChangeStoppedError, RemoteError, DataError) as error:
             self._discard(fetched)

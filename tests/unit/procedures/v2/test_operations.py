@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum import operations
+from requorum import api
 from requorum.changes.fetch import FetchTree
 from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
@@ -19,6 +19,7 @@ from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
 from requorum.procedures.v2 import changes as v2
 from requorum.procedures.v2.changes import OPTIONAL, BackUpV2
+from requorum.procedures.v2.operations import back_up_v2
 from tests.unit.builders import conf, facts, healthy, healthy_api, inventory, leaderless, machine, members, name, survey
 
 BACKUP = PurePosixPath("/backup")
@@ -34,7 +35,7 @@ def on(n: int = 0, v2_facts: V2 = SERVED, **more: str) -> HostFacts:
 
 
 def test_without_quorum_the_copy_is_read() -> None:
-    backup, fetched = operations.backup.back_up_v2(on(), PATHS, running=False)
+    backup, fetched = back_up_v2(on(), PATHS, running=False)
     assert isinstance(backup, BackUpV2)
     assert (backup.source, backup.wal, backup.to) == ("/backup/etcd-data-r1", "", "/backup/etcd-v2-r1")
     assert (backup.running, backup.serves, backup.by_etcdctl) == (False, True, True)
@@ -43,7 +44,7 @@ def test_without_quorum_the_copy_is_read() -> None:
 
 def test_a_resumed_backup_reads_only_what_was_saved_before_the_forced_start() -> None:
     paths = replace(PATHS, position="2.57-")
-    backup, fetched = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), paths, running=False, deferred=True)
+    backup, fetched = back_up_v2(on(ETCD_WAL_DIR="/wal"), paths, running=False, deferred=True)
     assert isinstance(backup, BackUpV2)
     assert (backup.source, backup.wal) == ("/backup/etcd-data-2.57-r1", "/backup/etcd-wal-2.57-r1")
     assert (backup.serves, backup.lists) == (False, "/backup/etcd-v2-keys-2.57-r1")
@@ -51,28 +52,28 @@ def test_a_resumed_backup_reads_only_what_was_saved_before_the_forced_start() ->
 
 
 def test_with_quorum_the_members_own_directory_is_read() -> None:
-    backup, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), PATHS, running=True)
+    backup, _ = back_up_v2(on(ETCD_WAL_DIR="/wal"), PATHS, running=True)
     assert isinstance(backup, BackUpV2)
     assert (backup.source, backup.wal, backup.running) == ("/var/lib/etcd", "/wal", True)
 
 
 def test_a_separate_wal_is_read_from_its_own_copy() -> None:
-    backup, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), PATHS, running=False)
+    backup, _ = back_up_v2(on(ETCD_WAL_DIR="/wal"), PATHS, running=False)
     assert isinstance(backup, BackUpV2)
     assert backup.wal == "/backup/etcd-wal-r1"
 
 
 @pytest.mark.parametrize(("running", "wal"), [(True, "/var/lib/etcd/log"), (False, "/backup/etcd-data-r1/log")])
 def test_a_wal_inside_the_data_directory_is_read_with_the_data(running: bool, wal: str) -> None:
-    backup, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/var/lib/etcd/log"), PATHS, running=running)
+    backup, _ = back_up_v2(on(ETCD_WAL_DIR="/var/lib/etcd/log"), PATHS, running=running)
     assert isinstance(backup, BackUpV2)
     assert backup.wal == wal
 
 
 def test_nothing_is_done_without_the_v2_api_or_without_data() -> None:
-    assert operations.backup.back_up_v2(facts(0), PATHS, running=False) == []
+    assert back_up_v2(facts(0), PATHS, running=False) == []
     emptied = replace(on(), machine=machine(0, has_wal=False))
-    assert operations.backup.back_up_v2(emptied, PATHS, running=False) == []
+    assert back_up_v2(emptied, PATHS, running=False) == []
 
 
 @pytest.mark.parametrize("running", [False, True])
@@ -80,7 +81,7 @@ def test_nothing_is_done_without_the_v2_api_or_without_data() -> None:
 @pytest.mark.parametrize("wal", [{}, {"ETCD_WAL_DIR": "/wal"}])
 def test_the_script_is_valid_bash(running: bool, backs_up: bool, wal: dict[str, str]) -> None:
     v2_facts = replace(SERVED, supports_backup=backs_up)
-    backup = operations.backup.back_up_v2(on(v2_facts=v2_facts, **wal), PATHS, running=running)[0]
+    backup = back_up_v2(on(v2_facts=v2_facts, **wal), PATHS, running=running)[0]
     done = subprocess.run(["bash", "-n"], input=backup.script(), capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert ('"etcdctl backup failed" etcdctl_backup' in backup.script()) == backs_up
@@ -164,3 +165,8 @@ def test_the_reason_for_a_missing_part_has_no_stack_trace(tmp_path: Path) -> Non
     script = f"part={tmp_path}\n{OPTIONAL}fail() {{ printf %s '{trace}' >&2; false; }}\noptional reasons backup fail"
     subprocess.run(["bash", "-c", script], check=False)
     assert (tmp_path / "reasons").read_text() == "backup: panic: no database\n"
+
+
+def test_released_steps_find_the_operations_among_the_backups() -> None:
+    assert api.operations.backup.back_up_v2 is back_up_v2
+    assert api.operations.backup.list_v2_keys is api.operations.v2.list_v2_keys
