@@ -231,7 +231,7 @@ STILL_EXISTING = frozenset(
 
 ATTRIBUTES: tuple[tuple[str, str], ...] = (
     ("make", "requorum.changes.executor.Executor.apply"),
-    ("without_mark", "requorum.procedures.abort.rules.RollbackPlan.missing_marker_advice"),
+    ("without_mark", "requorum.diagnosis.rollback.RollbackPlan.missing_marker_advice"),
     ("old_peers", "requorum.diagnosis.verdict.diagnose.Diagnosis.stale_members"),
     ("path", "requorum.diagnosis.verdict.diagnose.Diagnosis.may_continue"),
     ("differences", "requorum.engine.fixtures.baseline.ClientBaselines.differences"),

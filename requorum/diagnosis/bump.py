@@ -1,14 +1,26 @@
-"""The facts on which the revision bump after a forced start depends. No I/O."""
+"""What the ordinary recovery must know about the revision bump, which `procedures.bump` decides on. No I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 
 from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
+from requorum.etcd.bump import Bump
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import Marker, is_learner
+from requorum.facts.marker import DatabaseBump, Marker, Restore, is_learner
+
+
+@dataclass(frozen=True)
+class BumpPlan:
+    """What a diagnosis has decided about the revision."""
+
+    decision: Bump | None = None
+    """Whether the revision is bumped; None unless the run restores a snapshot or forces a member."""
+    record: DatabaseBump | Restore | None = None
+    """The value of `Marker.any_bump`."""
 
 
 def can_bump_in_database(facts: HostFacts) -> bool:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
 from requorum.etcd.bump import Reason
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, Marker, Restore
-from requorum.procedures.abort.rules import member_lines
+from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of
 
 
 def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reached: Mapping[str, HostFacts]) -> Marker:
@@ -20,7 +20,7 @@ def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reach
         new: a marker that only identifies this run and its plan.
         existing: the markers that earlier runs of the recovery have written.
     """
-    survivor, record = reached.get(found.survivor), found.bump_record
+    survivor, record = reached.get(found.survivor), found.plan(BumpPlan).record
     if existing:
         dropped = max(one.way_back for one in existing)
         dropped = "" if is_rollback_obsolete(dropped, survivor) else dropped
@@ -38,3 +38,17 @@ def make_marker(new: Marker, existing: Sequence[Marker], found: Diagnosis, reach
         lossless=found.bump.reason is Reason.NOTHING_LOST if found.bump else marker.lossless,
         repairs=found.repairs,
     )
+
+
+def member_lines(facts: HostFacts) -> tuple[str, ...]:
+    """Return a host's member list in the marker's format, one line per member; empty if it is unknown.
+
+    A healthy member is asked. Otherwise the list comes from disk and includes uncommitted changes, because a forced start
+    writes its removals to the WAL before they are committed.
+    """
+    if facts.api.is_healthy and facts.api.members is not None:
+        return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in facts.api.members.members))
+    data = facts.data
+    if data is None or data.error or data.log is None:
+        return ()
+    return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in data.eventual_members))

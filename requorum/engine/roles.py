@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 
+from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
@@ -18,7 +20,6 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.inventory import Inventory
 from requorum.operations.membership import has_learners
-from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.certificates.orders import CertificateOrder
 from requorum.procedures.quota.rules import is_out_of_space
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
@@ -200,7 +201,8 @@ class Roles:
         restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
         pod = self._pod_without_quorum()
         marked = set(self.rollback_plan.hosts)
-        bumped = {name for name in survivor if is_bump_pending(reached.get(name), diagnosis.bump_record)}
+        bump = diagnosis.plan(BumpPlan).record
+        bumped = {name for name in survivor if is_bump_pending(reached.get(name), bump)}
         return {
             Role.CONTROL_NODE: {CONTROL_NODE},
             Role.ANSIBLE: {CONTROL_NODE} if self.inventory.ansible_inventory else set(),
@@ -219,7 +221,7 @@ class Roles:
                 name
                 for name in bumped
                 if self._is_quorum_lost
-                and _can_force_on_copy(reached[name], diagnosis.bump_record)
+                and _can_force_on_copy(reached[name], bump)
                 and f"{_LATE_BUMP}[{name}]" not in self.approved_steps
             },
             Role.RESTARTED_LAST: self._restarted_last(final) - bumped,

@@ -27,9 +27,11 @@ from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
+from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.restores import RestorePlan
+from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.by_type import ByType
 from requorum.engine.comparisons.members import compare_members
@@ -45,9 +47,7 @@ from requorum.facts.marker import PATH, Marker, marker_test
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.inventory.ssh_config import current_user
-from requorum.platforms.patroni import rules as patroni
 from requorum.problems import Problem
-from requorum.procedures.abort.rules import RollbackPlan, is_marker_lost
 from requorum.procedures.certificates.orders import REPAIR, CertificateOrder, certificate_orders
 from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote import lock as hostlock
@@ -464,7 +464,7 @@ class Run:
         tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
             tasks.insert(0, bump.result)
-        tasks[:0] = patroni.list_tasks(self.diagnosis.patroni if self.diagnosis else (), self.inventory.decisions)
+        tasks[:0] = self.current_diagnosis.plan(PatroniPlan).tasks
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 
     def second_cluster_warning(self) -> str:

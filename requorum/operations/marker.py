@@ -8,6 +8,7 @@ from dataclasses import replace
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.assessment.means import REPLACE
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.stopped import START, is_stopped
 from requorum.diagnosis.restores import as_record, record_for
 from requorum.diagnosis.verdict.lineage import dropped_by_force
@@ -18,7 +19,6 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline, Marker, id_of, line_of
 from requorum.facts.state.api import Member
-from requorum.procedures.abort.rules import member_lines
 
 
 def marker_for(

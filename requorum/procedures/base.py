@@ -12,9 +12,9 @@ from copy import copy
 
 from requorum.audit.journal.records import Record
 from requorum.audit.report.terms import Terms
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
-from requorum.procedures.abort.rules import RollbackPlan
 
 Item = tuple[str, str]
 """A label and its text. An item without a label is a paragraph of its own."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from requorum import invocation
+from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
@@ -12,7 +13,6 @@ from requorum.engine.restart_order import Moment, can_spare_a_member
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import Bump
-from requorum.platforms.patroni import rules as patroni
 from requorum.procedures.base import Item
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
@@ -30,7 +30,7 @@ def membership_changes(run: Run) -> Iterator[Item]:
     yield "Data loss", diagnosis.loss
     if diagnosis.bump and (run.hosts(Role.BUMPED) or not diagnosis.bump.amount):  # not if it has been made already
         yield REVISION, bump_notice(diagnosis.bump)
-    yield from patroni_keys(run)
+    yield from diagnosis.plan(PatroniPlan).notices
     yield from about(
         diagnosis.rejoined,
         "Rejoined",
@@ -61,15 +61,6 @@ def bump_notice(bump: Bump) -> str:
     """Return whether the revision will be bumped, and which clients must be restarted if not."""
     clients = bump.clients_to_restart
     return f"{bump.announcement}\nAfterwards, restart {clients}." if clients else bump.announcement
-
-
-def patroni_keys(run: Run) -> Iterator[Item]:
-    """Yield which of Patroni's keys will be removed."""
-    if clusters := run.current_diagnosis.patroni:
-        yield "Patroni", patroni.describe_removal(clusters)
-    if run.inventory.decisions.accept_failover:
-        kept = "" if clusters else " Its keys are not removed, and may name a former primary as the leader."
-        yield "Warning", f"Patroni may promote a node that lacks transactions, as `--accept-failover` allows.{kept}"
 
 
 def second_cluster(run: Run) -> Iterator[Item]:

@@ -78,8 +78,9 @@ def _refuse_unknown_repairs(run: Run, found: Diagnosis) -> Diagnosis:
     """Let an unknown repair replace all other problems, because their remedies ignore what it has changed."""
     if not (problems := tuple(unknown_repairs(run))):
         return found
-    rollback = found.rollback and replace(found.rollback, problems=problems)
-    return replace(found, problems=(), advice=(), rollback=rollback).refused(problems)
+    if found.rollback:
+        found = found.with_plan(replace(found.rollback, problems=problems))
+    return replace(found, problems=(), advice=()).refused(problems)
 
 
 def _add_outlook(run: Run, found: Diagnosis, denials: Sequence[Problem]) -> Diagnosis:
@@ -88,6 +89,6 @@ def _add_outlook(run: Run, found: Diagnosis, denials: Sequence[Problem]) -> Diag
     if not (advice := outlook.advice(run.mode)):
         return found
     if plan := found.rollback:
-        return found if outlook.remaining else replace(found, rollback=replace(plan, continuation=advice))
+        return found if outlook.remaining else found.with_plan(replace(plan, continuation=advice))
     found = found.refused(outlook.later)
     return replace(found, advice=(*found.advice, advice))

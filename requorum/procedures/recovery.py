@@ -12,7 +12,6 @@ from requorum.engine.run import Run
 from requorum.engine.survey.describe import is_past_no_return
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
-from requorum.procedures.bump.rules import add_forced_bump
 
 
 class RecoveryProcedure(Procedure):
@@ -25,10 +24,6 @@ class RecoveryProcedure(Procedure):
         chosen, approved = self.run.reached.get(found.survivor), self.run.approved_survivor
         is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
         return replace(found, survivor=approved) if is_any_member and approved in found.members else found
-
-    def conclude(self, found: Diagnosis) -> Diagnosis:
-        """Decide on the revision bump after a forced start."""
-        return found if found.rollback or found.restore else add_forced_bump(self.run)
 
     def applies(self) -> bool:
         """Return True, because there is always a verdict to report."""

@@ -13,6 +13,7 @@ from requorum.platforms.patroni.fixture import add_patroni
 from requorum.problems import Problem
 from requorum.procedures.abort.procedure import AbortProcedure
 from requorum.procedures.base import Procedure
+from requorum.procedures.bump.rules import add_forced_bump
 from requorum.procedures.certificates.procedure import CertificateRepair
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
@@ -35,7 +36,7 @@ REPAIRS: list[type[Repair]] = [
 ]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run."""
 
-FOLLOW_UPS: list[Callable[[Run], Diagnosis]] = [add_patroni]
+FOLLOW_UPS: list[Callable[[Run], Diagnosis]] = [add_forced_bump, add_patroni]
 """Each adds the plan of work that accompanies a procedure, after all procedures have concluded."""
 
 

@@ -164,7 +164,7 @@ class Repair(Procedure):
         if undo := self.describe_undo():
             actions = (*(f"{name}: {undo}" for name in self.work.hosts), *plan.actions)
             plan = replace(plan, actions=actions, restores_hosts=True)
-        return replace(found, rollback=plan)
+        return found.with_plan(plan)
 
     def _too_late(self) -> str:
         return f"The point of no return, {self.no_return}, has passed. This repair cannot be rolled back."

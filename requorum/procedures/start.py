@@ -51,7 +51,7 @@ class StartRepair(Repair):
         if found.rollback is None or not self.applies():
             return found
         left = f"{', '.join(self.work.hosts)}: A corrected owner or mode stays, and a started etcd is not stopped."
-        return replace(found, rollback=replace(found.rollback, left=(*found.rollback.left, left)))
+        return found.with_plan(replace(found.rollback, left=(*found.rollback.left, left)))
 
     def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
         """Yield the permissions that are not corrected, because the directory has other uses."""

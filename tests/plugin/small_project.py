@@ -51,7 +51,7 @@ from requorum.plugin import controller, options, untested_version
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.plugin.state import run_of
-from requorum.procedures.abort.rules import RollbackPlan
+from requorum.diagnosis.rollback import RollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"
@@ -90,7 +90,7 @@ def fake_survey(run, breaking="", **_):
             (Problem("abort-too-late", "", "The point of no return has passed.", "Finish the recovery instead."),)
             if undo == "problem" else (),
         )
-        run.diagnosis = replace(run.diagnosis, rollback=RollbackPlan() if undo == "nothing" else plan)
+        run.diagnosis = run.diagnosis.with_plan(RollbackPlan() if undo == "nothing" else plan)
 
 
 if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):

@@ -318,7 +318,7 @@ class Checker(ast.NodeVisitor):
             ):
                 return fallback
         if owner is _compat._Undoing:
-            return self._attribute_of(node, resolve_name("requorum.procedures.abort.rules.RollbackPlan"), name)
+            return self._attribute_of(node, resolve_name("requorum.diagnosis.rollback.RollbackPlan"), name)
         self._fault(node, f"{owner.__name__} has no attribute {name}")
         return UNKNOWN
 

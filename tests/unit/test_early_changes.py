@@ -15,6 +15,7 @@ from requorum.diagnosis.assessment.means import Shortfall
 from requorum.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.diagnosis.keep_stopped import is_fenceable, stale_member_problems
 from requorum.diagnosis.remembered import recall_decisions
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.earlier_runs import read_earlier_flags
 from requorum.engine.run import Run
@@ -23,7 +24,6 @@ from requorum.inventory.decisions import DecisionError, with_decisions
 from requorum.operations.etcd import put_back
 from requorum.plugin.early_changes import find_sources, find_unfenced
 from requorum.problems import Problem
-from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.histories import HistoryRepair
 from tests.unit.builders import (
     conf,
@@ -69,7 +69,7 @@ def test_an_abort_fences_only_what_blocks_it():
     run = diagnosed([stopped(0), unreachable(1), emptied(2)], FENCE)
     for hosts in ((), names(2)):
         plan = RollbackPlan(problems=tuple(Problem("abort-empty-host-can-start", host, "") for host in hosts))
-        run.diagnosis = replace(run.diagnosis, rollback=plan)
+        run.diagnosis = run.diagnosis.with_plan(plan)
         assert tuple(find_unfenced(run)) == hosts
 
 

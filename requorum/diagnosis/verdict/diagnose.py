@@ -26,14 +26,16 @@ from requorum.diagnosis.assessment.means import NO_MEANS, Means
 from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
 from requorum.diagnosis.assessment.selection import Selection, select_history
-from requorum.diagnosis.bump import find_interrupted_swap
+from requorum.diagnosis.bump import BumpPlan, find_interrupted_swap
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy, with_chosen_copy
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
+from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.preflight.stopped import START
 from requorum.diagnosis.restores import RestorePlan
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import loss_with_quorum
 from requorum.diagnosis.verdict.lineage import removed_by
@@ -57,11 +59,10 @@ from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import DatabaseBump, RepairWork, Restore
+from requorum.facts.marker import RepairWork, Restore
 from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-from requorum.procedures.abort.rules import RollbackPlan
 from requorum.procedures.restore.rules import Decision, decide_restore
 
 Plan = TypeVar("Plan")
@@ -111,14 +112,6 @@ class Diagnosis:
     """The members that were added, have never started and have no host. They are dropped, and are not missing."""
     is_survivor_exposed: bool = False
     """The survivor is running, and the leader of another history can send it entries."""
-    bump: Bump | None = None
-    """Whether the revision is bumped; None unless the run restores a snapshot or forces a member."""
-    bump_record: DatabaseBump | Restore | None = None
-    """The value of `Marker.any_bump`."""
-    patroni: tuple[PatroniCluster, ...] = ()
-    """The Patroni clusters whose outdated keys this run removes."""
-    rollback: RollbackPlan | None = None
-    """What an abort will do; None in any other run."""
     repairs: tuple[RepairWork, ...] = ()
     """The repairs that the run makes or rolls back."""
     repairable: tuple[Problem, ...] = ()
@@ -148,6 +141,19 @@ class Diagnosis:
     @property
     def snapshot(self) -> Snapshot | None:
         return self.plan(RestorePlan).snapshot
+
+    @property
+    def bump(self) -> Bump | None:
+        return self.plan(BumpPlan).decision
+
+    @property
+    def patroni(self) -> tuple[PatroniCluster, ...]:
+        return self.plan(PatroniPlan).clusters
+
+    @property
+    def rollback(self) -> RollbackPlan | None:
+        """What an abort will do; None in any other run."""
+        return self.plan(RollbackPlan) if self.has_plan(RollbackPlan) else None
 
     def having(self, standing: Standing) -> tuple[Assessment, ...]:
         """Return the assessments with this standing."""

@@ -7,12 +7,12 @@ from datetime import datetime, timezone
 
 from requorum.audit.journal.records import MemberState
 from requorum.audit.times import journal_time
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.restores import find_restored_cluster
 from requorum.diagnosis.verdict.lineage import removals
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import started_hosts
-from requorum.procedures.abort.rules import member_lines
 
 
 def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import time
-from dataclasses import replace
 
 from requorum import bundle, progress
 from requorum.backups.snapshot_file import read_local
@@ -33,7 +32,7 @@ from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import aside_directory
 from requorum.platforms.patroni.changes import RemoveKeys
 from requorum.platforms.patroni.facts import parse_states, search_command, states_command
-from requorum.platforms.patroni.rules import cannot_remove, check_election, choose_kept_keys
+from requorum.platforms.patroni.rules import cannot_remove, check_election, choose_kept_keys, make_plan
 from requorum.problems import Problem
 from requorum.remote import Remote, UnexpectedOutputError, harmless
 
@@ -46,12 +45,17 @@ SETTLE_SECONDS = 15.0
 
 def add_patroni(run: Run) -> Diagnosis:
     """Return the run's diagnosis with the clusters whose keys are removed, or as a refusal. Raises RemoteError."""
+    clusters, problems = _find_outdated(run)
+    return run.current_diagnosis.with_plan(make_plan(clusters, run.inventory.decisions)).refused(problems)
+
+
+def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]:
     found = run.current_diagnosis
     if not _may_serve_old_keys(run):
-        return found
+        return (), []
     facts, is_accepted = run.reached[found.survivor], run.inventory.decisions.accept_failover
     if is_accepted and found.verdict is Verdict.LOST and not run.inventory.etcd.keep_tail:
-        return found  # the last resort if no sandbox works on this data
+        return (), []  # the last resort if no sandbox works on this data
     try:
         if found.verdict is Verdict.RESTORE and (snapshot := found.snapshot):
             clusters = snapshot.patroni
@@ -62,10 +66,9 @@ def add_patroni(run: Run) -> Diagnosis:
     except (DataError, OSError) as error:
         obstacle = f"The data cannot be read: {error}."
     if obstacle:
-        return found if is_accepted else found.refused([cannot_remove(facts.name, obstacle)])
+        return (), [] if is_accepted else [cannot_remove(facts.name, obstacle)]
     may_show_old_keys = any(one.processes for one in run.reached.values())
-    clusters, problems = _check_elections(run, clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
-    return replace(found, patroni=clusters).refused(problems)
+    return _check_elections(run, clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
 
 
 def _may_serve_old_keys(run: Run) -> bool:

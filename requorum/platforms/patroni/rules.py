@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from requorum.decisions import Decisions
+from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.wording import command, lines, rerun_with
 from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
 from requorum.platforms.patroni.facts import NodeState
@@ -30,8 +31,16 @@ _RESTORE_CONFIG = lines(
 )
 
 
+def make_plan(clusters: tuple[PatroniCluster, ...], decisions: Decisions) -> PatroniPlan:
+    notices = [("Patroni", describe_removal(clusters))] if clusters else []
+    if decisions.accept_failover:
+        kept = "" if clusters else " Its keys are not removed, and may name a former primary as the leader."
+        warning = f"Patroni may promote a node that lacks transactions, as `--accept-failover` allows.{kept}"
+        notices.append(("Warning", warning))
+    return PatroniPlan(clusters, tuple(notices), tuple(list_tasks(clusters, decisions)))
+
+
 def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
-    """Return the text for the plan and the confirmation."""
     labels = ", ".join(one.label for one in clusters)
     exceptions = [
         f"{one.label} keeps {' and '.join(one.kept)}, because a paused cluster without a primary holds no election."

@@ -9,11 +9,11 @@ from collections.abc import Iterable, Sequence
 
 from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, Record
 from requorum.audit.plan_file import RECOVERY, REPORTS, Basis, PlannedChange, stable_text
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.plugin.site.collection import SiteCollection
-from requorum.procedures.abort.rules import member_lines
 from requorum.procedures.registry import Procedures
 
 MEMBER, FENCED, REJOINS, STALE = "member", "fenced", "rejoins", "stale data"

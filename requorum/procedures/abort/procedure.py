@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import replace
 
 from requorum.audit.report.terms import Terms
 from requorum.diagnosis.assessment.hosts import without_bootstrapped
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
-from requorum.procedures.abort.rules import RollbackPlan, plan_rollback
+from requorum.procedures.abort.rules import plan_rollback
 from requorum.procedures.base import Item, Procedure
 
 
@@ -26,7 +26,7 @@ class AbortProcedure(Procedure):
             return found
         run = self.run
         survey = without_bootstrapped(run.inventory, run.survey)
-        return replace(found, rollback=plan_rollback(run.inventory, survey, run.client_hosts))
+        return found.with_plan(plan_rollback(run.inventory, survey, run.client_hosts))
 
     def applies(self) -> bool:
         """Return whether the operator has asked for an abort."""

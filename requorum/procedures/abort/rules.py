@@ -1,4 +1,4 @@
-"""Work out from the recovery markers what an unfinished recovery has changed, and whether it can be rolled back.
+"""Work out from the recovery markers whether an unfinished recovery can be rolled back, and plan the rollback.
 
 The point of no return is the first change to the member list: the forced start or, with quorum, the removal or addition of a
 member. In a restore, it is the first start on the restored data. Everything before it can be rolled back. After it, the
@@ -8,7 +8,7 @@ recovery can only be finished.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from requorum import invocation
 from requorum.decisions import UNDECIDED, Decisions
@@ -16,7 +16,16 @@ from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.keep_stopped import fence_advice, stays_stopped
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
+from requorum.diagnosis.rollback import (
+    RollbackPlan,
+    client_actions,
+    finish_advice,
+    is_marker_lost,
+    left_to_undo,
+    restoring_actions,
+)
 from requorum.diagnosis.verdict.lineage import own_id, removed_by
 from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, known_members, login_advice, reached_hosts
 from requorum.diagnosis.verdict.unstarted import unstarted_members
@@ -24,65 +33,11 @@ from requorum.diagnosis.wording import resume_command, set_lost
 from requorum.facts.bump import is_swapping
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine.system import ASIDE_PREFIX
-from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker, Restore, id_of, line_of, urls_of
-from requorum.facts.restore import stage_of, started_hosts
+from requorum.facts.marker import PATH, Marker, Restore, id_of, urls_of
+from requorum.facts.restore import started_hosts
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
-
-
-@dataclass(frozen=True)
-class RollbackPlan:
-    """What `--abort` will do, or why it cannot."""
-
-    recovery: str = ""
-    survivor: str = ""
-    operator: str = ""
-    hosts: tuple[str, ...] = ()
-    """The hosts that have a recovery marker, in inventory order."""
-    actions: tuple[str, ...] = ()
-    """What will be rolled back, with one entry for each host."""
-    problems: tuple[Problem, ...] = ()
-    """What prevents the rollback."""
-    left: tuple[str, ...] = ()
-    """What the rollback will leave as it is."""
-    restores_hosts: bool = False
-    """There is more to do on some host than removing its marker."""
-    restarts: bool = False
-    """Clients may be restarted after their configuration is restored."""
-    continuation: str = ""
-    """The command with the flags that resolve all problems; empty if there is none."""
-
-    @property
-    def acts(self) -> bool:
-        """There is something to roll back, and nothing prevents it."""
-        return bool(self.hosts) and not self.problems
-
-    @property
-    def advice(self) -> tuple[str, ...]:
-        """The remedies of the problems, without duplicates."""
-        remedies = (*(problem.remedy for problem in self.problems), self.continuation)
-        return tuple(dict.fromkeys(filter(None, remedies)))
-
-    @property
-    def missing_marker_advice(self) -> str:
-        """What to do if the survivor has no marker, and is not in its original state."""
-        return _missing_marker_advice(self.survivor, self.recovery)
-
-
-def member_lines(facts: HostFacts) -> tuple[str, ...]:
-    """Return a host's member list in the marker's format, one line per member; empty if it is unknown.
-
-    A healthy member is asked. Otherwise the list comes from disk and includes uncommitted changes, because a forced start
-    writes its removals to the WAL before they are committed.
-    """
-    if facts.api.is_healthy and facts.api.members is not None:
-        return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in facts.api.members.members))
-    data = facts.data
-    if data is None or data.error or data.log is None:
-        return ()
-    return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in data.eventual_members))
 
 
 def plan_rollback(
@@ -130,7 +85,7 @@ def plan_rollback(
         hosts=tuple(name for name in inventory.host_names if name in markers),
         actions=(
             *(f"{facts.name}: {' '.join(rollback_actions(facts)) or no_action}" for facts in marked),
-            *(f"{facts.name}: {' '.join(actions)}" for facts in clients if (actions := _client_actions(facts))),
+            *(f"{facts.name}: {' '.join(actions)}" for facts in clients if (actions := client_actions(facts))),
         ),
         problems=tuple(problems),
         left=tuple(left),
@@ -139,75 +94,13 @@ def plan_rollback(
     )
 
 
-# What the rollback does
-
-
 def rollback_actions(facts: HostFacts) -> list[str]:
     """Describe what the rollback does on a host that has a marker, in order."""
     baseline = facts.baseline
     if baseline is None or not baseline.runs or facts.processes:
-        return _restoring_actions(facts)
+        return restoring_actions(facts)
     start = "Start etcd." if baseline.starts else "Leave etcd stopped: its data was already gone before the recovery."
-    return [*_restoring_actions(facts), start]
-
-
-def _restoring_actions(facts: HostFacts) -> list[str]:
-    """Describe the rollback of a host, except for starting etcd."""
-    if facts.marker is None or facts.marker.found is None:
-        return []
-    baseline, actions = facts.marker.found, []
-    if facts.enabled_since:
-        actions.append(f"Disable {facts.unit.runtime.unit} again.")
-    if facts.unit.forced:
-        actions.append("Remove --force-new-cluster.")
-    for path in baseline.changed_files(facts.conf):
-        actions.append(f"{'Restore' if baseline.checksums[path] else 'Remove'} {path}.")
-    if facts.unit.probe_removed:
-        actions.append("Restore the liveness probe in the manifest.")
-    actions += _client_actions(facts)
-    if facts.issuing.there:
-        actions.append("Replace the newly issued certificates with the original ones. The CA keeps its record of them.")
-    if stage_of(facts):
-        actions.append("Remove the data that was restored from the snapshot.")
-    if facts.moved_aside:
-        actions.append("Move the data back." if baseline.data else "Move back what was moved aside.")
-        if facts.has_data and not facts.restore:
-            actions.append(f"Keep the data from the unfinished join in {ASIDE_PREFIX}{facts.marker.recovery}-after.")
-    if facts.fence_lifted:
-        actions.append("Restore the fence that was there before the recovery.")
-    if facts.unit.fenced and not baseline.fenced:
-        actions.append("Lift the fence.")
-    return actions
-
-
-def _client_actions(facts: AnyFacts) -> list[str]:
-    return [f"Restore {client.path}." for client in facts.clients.values() if client.is_edited]
-
-
-def left_to_undo(marker: Marker, survey: Survey) -> list[str]:
-    """Return the hosts on which this recovery has made a change that has not been rolled back.
-
-    A stopped etcd does not count: without quorum, a pod waits minutes between restarts, whatever the recovery did.
-    """
-    return [
-        facts.name
-        for facts in reached_hosts(survey)
-        if facts.marker and facts.marker.recovery == marker.recovery
-        if _restoring_actions(facts)
-    ]
-
-
-def is_marker_lost(marker: Marker, survey: Survey) -> bool:
-    """Return whether the stopped survivor has lost this recovery's marker, so that its original state is unknown.
-
-    Markers are written before any host is changed, and removed last in an abort. So a missing marker is harmless if nothing
-    is left to undo: the run was interrupted at one of those two points. A host that was unreachable during an abort may also
-    come back later with its marker. The survivor is in its original state then, and if it is running, a fence may be lifted.
-    """
-    survivor = survey.get(marker.survivor)
-    if not isinstance(survivor, HostFacts) or survivor.marker is not None or survivor.processes:
-        return False
-    return bool(left_to_undo(marker, survey))
+    return [*restoring_actions(facts), start]
 
 
 # What the rollback leaves
@@ -316,13 +209,9 @@ def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
             f"This is the survivor of recovery {marker.recovery}, but its marker {PATH} is gone and etcd is not running. "
             f"Its original state is unknown. {', '.join(left_to_undo(marker, survey))} must not start without it, "
             "because a host without data would bootstrap its own cluster.",
-            _missing_marker_advice(marker.survivor, marker.recovery),
+            RollbackPlan(marker.recovery, marker.survivor).missing_marker_advice,
         )
     ]
-
-
-def _missing_marker_advice(survivor: str, recovery: str) -> str:
-    return f"{_finish()}\nOr restore {PATH} on {survivor} (recovery {recovery}), then abort again.\n{REWRITE_ADVICE}"
 
 
 def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:
@@ -336,13 +225,15 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         remedy = f"Bring up {marker.survivor}, then abort again."
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
     if survivor.forced and not survivor.was_found_forced:
-        return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _finish())]
+        return [
+            Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", finish_advice())
+        ]
     if is_swapping(survivor):
         summary = "The point of no return has passed. The data is being replaced with a forced and bumped copy."
-        return [Problem("abort-too-late", marker.survivor, summary, _finish())]
+        return [Problem("abort-too-late", marker.survivor, summary, finish_advice())]
     if survivor.forced_by_marker and len(marker.members) == 1:  # A forced start does not change such a member list.
         summary = "The point of no return has passed. The forced start has begun, and etcd may have new writes."
-        return [Problem("abort-too-late", marker.survivor, summary, _finish())]
+        return [Problem("abort-too-late", marker.survivor, summary, finish_advice())]
     reached = reached_hosts(survey)
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.
     if removers := ", ".join(removed_by(survivor, reached)):
@@ -350,7 +241,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
             f"The point of no return has passed. {removers} has permanently removed the member on {marker.survivor}, "
             "as a manual forced start does, and may have accepted writes since."
         )
-        return [Problem("abort-too-late", "", summary, _finish())]
+        return [Problem("abort-too-late", "", summary, finish_advice())]
     healthy = [facts for facts in reached if facts.api.is_healthy]
     return _check_member_list_unchanged(marker, survivor if survivor.api.is_healthy or not healthy else healthy[0])
 
@@ -398,7 +289,7 @@ def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Probl
         *(f"Removed: {line}" for line in removed),
         *(f"Added: {line}" for line in added),
     ]
-    return [Problem("abort-too-late", "", "\n".join(lines), _finish())]
+    return [Problem("abort-too-late", "", "\n".join(lines), finish_advice())]
 
 
 def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Survey) -> list[Problem]:
@@ -441,7 +332,7 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
                 facts.name,
                 "The recovery marker does not record the host's original state. "
                 "It was written by an older version, or it replaces a marker that was lost.",
-                f"{_finish()}\nOr roll back by hand, using the backups of recovery {facts.marker.recovery}.",
+                f"{finish_advice()}\nOr roll back by hand, using the backups of recovery {facts.marker.recovery}.",
             )
         ]
     stays_disabled = (facts.unit.fenced or facts.moved_aside) and not (baseline.fenced or baseline.starts)
@@ -451,7 +342,3 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
         remedy = f"Unmask it on {facts.name}, then abort again:\n  systemctl unmask {facts.unit.runtime.short}"
         return [Problem("abort-unit-masked", facts.name, "etcd was masked outside Requorum.", remedy)]
     return facts.advisor.restart_obstacles(facts) if baseline.starts else []
-
-
-def _finish() -> str:
-    return f"Finish the recovery: run `{invocation.command('recovery')}`."

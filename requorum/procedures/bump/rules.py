@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from requorum.diagnosis.bump import can_bump_in_database, find_absent_quorum
+from requorum.diagnosis.bump import BumpPlan, can_bump_in_database, find_absent_quorum
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.diagnosis.preflight.requirements import restore_tool_version
@@ -34,9 +34,11 @@ def add_forced_bump(run: Run) -> Diagnosis:
 
     Every run decides again until the bump is made, so the operator can still turn it off.
     """
+    found = run.current_diagnosis
+    if found.rollback or found.restore or found.verdict is Verdict.UNDELETE:
+        return found
     decision, record = _decide(run)
-    found = replace(run.current_diagnosis, bump=decision, bump_record=record)
-    return found.refused(decision.problems if decision else ())
+    return found.with_plan(BumpPlan(decision, record)).refused(decision.problems if decision else ())
 
 
 def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:

@@ -12,6 +12,8 @@ from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
+from requorum.diagnosis.bump import BumpPlan
+from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.restores import RestorePlan, without_markers
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import own_id
@@ -155,7 +157,7 @@ class RestoreProcedure(Procedure):
         bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, found.snapshot)
         if not run.own_markers:
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
-        return replace(found, bump=bump).with_plan(replace(found.plan(RestorePlan), restore=restore))
+        return found.with_plan(BumpPlan(bump)).with_plan(replace(found.plan(RestorePlan), restore=restore))
 
     def _with_alternative(self, found: Diagnosis) -> Diagnosis:
         """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
@@ -352,7 +354,7 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
         yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
     if bump := run.bump:
         yield consequences.REVISION, consequences.bump_notice(bump)
-    yield from consequences.patroni_keys(run)
+    yield from run.current_diagnosis.plan(PatroniPlan).notices
     away = [name for name in run.inventory.host_names if name not in run.reached]
     yield from consequences.about(away, "No SSH", "A later run will add each host that is back.")
     fenced = [name for name in run.current_diagnosis.others if name not in restore.hosts]

@@ -18,6 +18,7 @@ from requorum.diagnosis.addresses import (
     without_foreign_response,
 )
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.loss import Unread
 from requorum.diagnosis.verdict.unreachable import likely_urls
@@ -31,7 +32,7 @@ from requorum.inventory import Inventory
 from requorum.platforms.endpoint_list import text_with_endpoints
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
-from requorum.procedures.abort.rules import member_lines, plan_rollback
+from requorum.procedures.abort.rules import plan_rollback
 from requorum.procedures.certificates.orders import certificate_orders
 from tests.unit import builders
 from tests.unit.builders import (

@@ -15,6 +15,7 @@ from requorum.changes.service import StartEtcd
 from requorum.diagnosis.client_hosts import ClientSurvey, add_client_hosts
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.health import check_no_pending_restarts
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.hosts import not_root
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.fixtures.client_host import ClientHost
@@ -37,7 +38,7 @@ from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.fixture import Masters as MastersFixture
 from requorum.platforms.registry import platforms_for
 from requorum.plugin.controller import refuse_if_locked
-from requorum.procedures.abort.rules import member_lines, plan_rollback
+from requorum.procedures.abort.rules import plan_rollback
 from requorum.remote import Output
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock

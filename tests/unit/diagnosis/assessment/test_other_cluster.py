@@ -10,12 +10,13 @@ import pytest
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.hosts import without_bootstrapped
 from requorum.diagnosis.assessment.origins import has_bootstrapped_since
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
 from requorum.operations.marker import marker_for
-from requorum.procedures.abort.rules import member_lines, plan_rollback
+from requorum.procedures.abort.rules import plan_rollback
 from tests.unit.builders import (
     CLUSTER,
     THREE,

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import VerdictGiven
+from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
@@ -25,7 +26,6 @@ from requorum.plugin.output import confirm
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
 from requorum.procedures import inspection
-from requorum.procedures.abort.rules import member_lines
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (
     THREE,

@@ -10,6 +10,8 @@ import pytest
 
 from requorum import operations
 from requorum.changes import Change
+from requorum.diagnosis.marker import member_lines
+from requorum.diagnosis.rollback import RollbackPlan
 from requorum.facts import marker as markers
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -18,7 +20,7 @@ from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.facts import Flannel
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import COMPONENTS, Master
-from requorum.procedures.abort.rules import RollbackPlan, member_lines, plan_rollback
+from requorum.procedures.abort.rules import plan_rollback
 from tests.unit.builders import (
     healthy,
     inventory,

@@ -10,6 +10,8 @@ from requorum import operations
 from requorum.changes.data_dir import MoveBack
 from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.service import ReloadUnits, RunEtcd
+from requorum.diagnosis.marker import member_lines
+from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.unreachable import login_advice
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.wal.log import ConfChange
@@ -20,7 +22,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine.service import FENCE, FORCE
 from requorum.facts.marker import Marker
 from requorum.operations.marker import marker_for
-from requorum.procedures.abort.rules import RollbackPlan, is_marker_lost, member_lines, plan_rollback, rollback_actions
+from requorum.procedures.abort.rules import plan_rollback, rollback_actions
 from requorum.runtimes.container import Container
 from tests.unit.builders import (
     STARTING,

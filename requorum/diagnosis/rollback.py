@@ -1,0 +1,117 @@
+"""What an unfinished recovery has changed on the hosts, and the plan to roll it back. `procedures.abort` makes that plan."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from requorum import invocation
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.host import HostFacts
+from requorum.facts.machine.system import ASIDE_PREFIX
+from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker
+from requorum.facts.restore import stage_of
+from requorum.problems import Problem
+
+
+@dataclass(frozen=True)
+class RollbackPlan:
+    """What `--abort` will do, or why it cannot."""
+
+    recovery: str = ""
+    survivor: str = ""
+    operator: str = ""
+    hosts: tuple[str, ...] = ()
+    """The hosts that have a recovery marker, in inventory order."""
+    actions: tuple[str, ...] = ()
+    """What will be rolled back, with one entry for each host."""
+    problems: tuple[Problem, ...] = ()
+    """What prevents the rollback."""
+    left: tuple[str, ...] = ()
+    """What the rollback will leave as it is."""
+    restores_hosts: bool = False
+    """There is more to do on some host than removing its marker."""
+    restarts: bool = False
+    """Clients may be restarted after their configuration is restored."""
+    continuation: str = ""
+    """The command with the flags that resolve all problems; empty if there is none."""
+
+    @property
+    def acts(self) -> bool:
+        """There is something to roll back, and nothing prevents it."""
+        return bool(self.hosts) and not self.problems
+
+    @property
+    def advice(self) -> tuple[str, ...]:
+        """The remedies of the problems, without duplicates."""
+        remedies = (*(problem.remedy for problem in self.problems), self.continuation)
+        return tuple(dict.fromkeys(filter(None, remedies)))
+
+    @property
+    def missing_marker_advice(self) -> str:
+        """What to do if the survivor has no marker, and is not in its original state."""
+        restore = f"Or restore {PATH} on {self.survivor} (recovery {self.recovery}), then abort again."
+        return f"{finish_advice()}\n{restore}\n{REWRITE_ADVICE}"
+
+
+def finish_advice() -> str:
+    return f"Finish the recovery: run `{invocation.command('recovery')}`."
+
+
+def restoring_actions(facts: HostFacts) -> list[str]:
+    """Describe the rollback of a host, except for starting etcd."""
+    if facts.marker is None or facts.marker.found is None:
+        return []
+    baseline, actions = facts.marker.found, []
+    if facts.enabled_since:
+        actions.append(f"Disable {facts.unit.runtime.unit} again.")
+    if facts.unit.forced:
+        actions.append("Remove --force-new-cluster.")
+    for path in baseline.changed_files(facts.conf):
+        actions.append(f"{'Restore' if baseline.checksums[path] else 'Remove'} {path}.")
+    if facts.unit.probe_removed:
+        actions.append("Restore the liveness probe in the manifest.")
+    actions += client_actions(facts)
+    if facts.issuing.there:
+        actions.append("Replace the newly issued certificates with the original ones. The CA keeps its record of them.")
+    if stage_of(facts):
+        actions.append("Remove the data that was restored from the snapshot.")
+    if facts.moved_aside:
+        actions.append("Move the data back." if baseline.data else "Move back what was moved aside.")
+        if facts.has_data and not facts.restore:
+            actions.append(f"Keep the data from the unfinished join in {ASIDE_PREFIX}{facts.marker.recovery}-after.")
+    if facts.fence_lifted:
+        actions.append("Restore the fence that was there before the recovery.")
+    if facts.unit.fenced and not baseline.fenced:
+        actions.append("Lift the fence.")
+    return actions
+
+
+def client_actions(facts: AnyFacts) -> list[str]:
+    return [f"Restore {client.path}." for client in facts.clients.values() if client.is_edited]
+
+
+def left_to_undo(marker: Marker, survey: Survey) -> list[str]:
+    """Return the hosts on which this recovery has made a change that has not been rolled back.
+
+    A stopped etcd does not count: without quorum, a pod waits minutes between restarts, whatever the recovery did.
+    """
+    return [
+        facts.name
+        for facts in reached_hosts(survey)
+        if facts.marker and facts.marker.recovery == marker.recovery
+        if restoring_actions(facts)
+    ]
+
+
+def is_marker_lost(marker: Marker, survey: Survey) -> bool:
+    """Return whether the stopped survivor has lost this recovery's marker, so that its original state is unknown.
+
+    Markers are written before any host is changed, and removed last in an abort. So a missing marker is harmless if nothing
+    is left to undo: the run was interrupted at one of those two points. A host that was unreachable during an abort may also
+    come back later with its marker. The survivor is in its original state then, and if it is running, a fence may be lifted.
+    """
+    survivor = survey.get(marker.survivor)
+    if not isinstance(survivor, HostFacts) or survivor.marker is not None or survivor.processes:
+        return False
+    return bool(left_to_undo(marker, survey))
