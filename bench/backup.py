@@ -17,7 +17,7 @@ from bench.filled import Filled
 from bench.rounds import Leg, in_turns, median_ratio, settle
 from bench.timed import Timed, timed
 from lab import Lab, LabError, Spec, binaries, s3
-from requorum.procedures.backup.verification import verify_snapshot
+from requorum.procedures.backup.verification import read_saved_snapshot
 
 RATIO, MEMORY = 1.5, 300_000_000
 """The limits at 2 GB: Requorum's time divided by the script's, and the bytes on the control node."""
@@ -68,7 +68,8 @@ class Bench:
         [path] = [f"{_REMOTE}/{one['Path']}" for one in listing if one["Name"] == _OBJECT]
         script = 'set -o pipefail; rclone cat "$1" | age -d -i "$2" | zstd -d > "$3"'
         timed(["bash", "-c", script, "bash", path, str(self._key), str(self._snapshot)])
-        revision, keys = verify_snapshot(self._snapshot)
+        saved = read_saved_snapshot(self._snapshot)
+        revision, keys = saved.revision, saved.key_count
         if revision != self._content.revision or keys < self._content.keys:
             raise LabError(f"expected {self._content}, but the backup has {keys} keys at revision {revision}")
         self._snapshot.unlink()

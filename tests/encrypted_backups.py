@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.backups.decryption import ZSTD
+from requorum.backups.encryption import ZSTD
 from requorum.backups.format import SavedFile, read_backup
 from requorum.parsing.backup_names import ENCRYPTED, MANIFEST
 

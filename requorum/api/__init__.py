@@ -56,7 +56,6 @@ from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
 from requorum.engine import paths
-from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.engine.backups.early_snapshot import EarlySnapshot
 from requorum.engine.backups.fetch import (
     check_fetch_space,
@@ -65,11 +64,11 @@ from requorum.engine.backups.fetch import (
     finish_fetches,
     temporary_space_notes,
 )
-from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
+from requorum.engine.backups.member_copies import check_copy_complete, verified_revision
 from requorum.engine.comparisons.survivor import compare_with_backup, not_compared_note
 from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice, discard_advice
 from requorum.engine.host import Host
 from requorum.engine.joins.join import (
     Learner,
@@ -133,6 +132,7 @@ from requorum.plugin.steps.waiting import (
     wait_until_writable,
 )
 from requorum.problems import Problem
+from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.bump.fixture import BumpCheck
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.certificates.procedure import CertificateRepair, unresponsive_members
@@ -141,8 +141,7 @@ from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.procedures.registry import uncorrected
-from requorum.procedures.restore.comparison import compare_with_snapshot
-from requorum.procedures.restore.fixture import Restoration
+from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
 from requorum.procedures.restore.preflight import check_restorable
 from requorum.procedures.restore.snapshots.trial import distribute_snapshot
 from requorum.procedures.start import with_wrong_owner

@@ -18,6 +18,12 @@ from requorum.parsing.location import Location
 _MOVE_IT = "To end this warning, delete or rename it."
 
 
+def backups_location(configured: Location | None) -> Location:
+    """Return where a cluster's backups are if `--to` is not given. `configured` is the inventory's `backup.to`."""
+    location = configured or backup_dir.DEFAULT_DIRECTORY
+    return location.absolute() if isinstance(location, Path) else location
+
+
 def open_backups(location: Location, cluster: str, *, quick: bool = False) -> Store:
     """Return the store at a location. With `quick`, a request gets a few seconds and no retry. Raises StoreError."""
     if isinstance(location, Path):

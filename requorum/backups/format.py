@@ -49,8 +49,6 @@ class DamagedManifestError(BackupError):
 
 @dataclass(frozen=True)
 class SavedFile:
-    """A file of a backup."""
-
     size: int
     sha256: str
 
@@ -72,8 +70,6 @@ class PastBump:
 
 @dataclass(frozen=True)
 class Manifest:
-    """What a backup contains."""
-
     cluster: str
     """The inventory's name for the cluster."""
     cluster_id: str
@@ -108,7 +104,6 @@ class Manifest:
 
     @property
     def is_encrypted(self) -> bool:
-        """Whether the files are compressed and encrypted."""
         return bool(self.recipients)
 
     @property
@@ -161,20 +156,15 @@ class Folder(Protocol):
 
 @dataclass(frozen=True)
 class LocalFolder:
-    """A directory on the control node."""
-
     location: Path
 
     def names(self) -> list[str]:
-        """Return the names of the files and directories."""
         return sorted(path.name for path in self.location.iterdir())
 
     def size(self, name: str) -> int:
-        """Return a file's size."""
         return (self.location / name).stat().st_size
 
     def open(self, name: str) -> IO[bytes]:
-        """Open a file for reading."""
         return (self.location / name).open("rb")
 
 
@@ -187,12 +177,10 @@ class Backup:
 
     @property
     def location(self) -> Location:
-        """The backup's directory or URL."""
         return self.folder.location
 
     @property
     def is_local(self) -> bool:
-        """Whether the backup is on the control node."""
         return isinstance(self.location, Path)
 
     @property
@@ -239,7 +227,6 @@ class Backup:
 
 
 def directory_name(cluster: str, taken_at: datetime) -> str:
-    """Return the name of a backup's directory."""
     return f"{cluster}-{taken_at:%Y%m%dT%H%M%SZ}"
 
 
@@ -249,7 +236,6 @@ def is_backup_name(name: str, cluster: str) -> bool:
 
 
 def config_archive(host: str) -> str:
-    """Return the name of the archive with a host's configuration and certificates."""
     return f"{host}-config.tar.gz"
 
 

@@ -124,7 +124,6 @@ class SnapshotStore:
 
     @property
     def patroni(self) -> tuple[PatroniCluster, ...]:
-        """The Patroni clusters that keep their state in it."""
         finder = PatroniFinder()
         for location in self._index.locations.matching(MEMBERS, b"/config"):
             finder.add_key(location.key, self._read(location).value)

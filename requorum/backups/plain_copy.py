@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from requorum import progress
-from requorum.backups.decryption import DamagedError, IdentityError, decrypt, load_identities
+from requorum.backups.encryption import DamagedError, IdentityError, decrypt, load_identities
 from requorum.backups.format import Backup, BackupError, Folder, read_backup
 from requorum.backups.snapshot_file import ANOTHER_COPY, SnapshotError, unreadable
 from requorum.backups.stores.base import StoreError
@@ -43,7 +43,6 @@ def reading(location: Location | str) -> Iterator[None]:
 
 
 def load_backup(folder: Folder) -> Backup:
-    """Read a backup's manifest."""
     try:
         return read_backup(folder)
     except BackupError as error:

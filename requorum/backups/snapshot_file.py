@@ -21,6 +21,10 @@ from requorum.problems import Problem
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."
 _SALVAGE = "Its keys are readable. `requorum salvage` writes them to a new snapshot."
+_NO_CHECKSUM = (
+    "has no checksum: it is a copy of a member's database, not the output of `etcdctl snapshot save`. "
+    "Every record is readable, but a damaged value cannot be detected, and writes that were only in the WAL are missing."
+)
 SOURCES = (
     "Give `--restore` a file from `etcdctl snapshot save` or an archive of one, HOST:PATH for such a file on a host, "
     "a directory from `requorum backup`, or the `backup` directory of an earlier run."
@@ -28,8 +32,6 @@ SOURCES = (
 
 
 class SnapshotError(Exception):
-    """A snapshot cannot be used."""
-
     def __init__(self, problem: Problem) -> None:
         super().__init__(problem)
         self.problem = problem
@@ -41,7 +43,6 @@ def damaged(label: str, reason: str, remedy: str = ANOTHER_COPY) -> SnapshotErro
 
 
 def unreadable(label: str, error: OSError) -> SnapshotError:
-    """Return the error for a file or directory that the control node cannot read."""
     summary = f"{label} cannot be read: {error.strerror or error}."
     return SnapshotError(Problem("snapshot-unreadable", "", summary, "Check its permissions and its disk, then rerun."))
 
@@ -122,12 +123,5 @@ def describe(found: Database, path: Path, label: str) -> Snapshot:
         live_hash=live_hash,
         last_record=store.last_record,
         local_path=str(path.absolute()),
-        notes=() if found.has_checksum else (_no_checksum_note(label),),
-    )
-
-
-def _no_checksum_note(label: str) -> str:
-    return (
-        f"{label} has no checksum: it is a copy of a member's database, not the output of `etcdctl snapshot save`. "
-        "Every record is readable, but a damaged value cannot be detected, and writes that were only in the WAL are missing."
+        notes=() if found.has_checksum else (f"{label} {_NO_CHECKSUM}",),
     )

@@ -36,7 +36,6 @@ class Staging:
         self.directory = in_place or self._cleanup.enter_context(temp_directory())
 
     def close(self) -> None:
-        """Remove the temporary directory."""
         self._cleanup.close()
 
     @contextmanager

@@ -23,7 +23,7 @@ from types import ModuleType
 from typing import IO, Any
 
 from requorum import progress
-from requorum.backups.decryption import ZSTD
+from requorum.backups.encryption import ZSTD
 from requorum.backups.file_types import DATABASE, format_of
 from requorum.backups.snapshot_file import SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.etcd.snapshot import Snapshot
@@ -98,7 +98,6 @@ def unpack(path: Path, label: str, to: Path, deadline: float = math.inf) -> str:
 
 
 def require_within_limit(label: str, size: int) -> None:
-    """Raise SnapshotError if a file unpacks to more than the limit."""
     if size > MAX_BYTES:
         raise not_unpacked(label, f"its content is larger than the limit of {MAX_BYTES >> 30} GiB")
 
@@ -237,7 +236,6 @@ class Unpacker:
 
 
 def is_archive(path: Path) -> bool:
-    """Return whether a file is named like an archive with v3 data."""
     return path.name.endswith(tuple(_CONTENT))
 
 

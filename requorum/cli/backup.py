@@ -78,15 +78,14 @@ def run(args: argparse.Namespace) -> int:
 def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document) -> int:
     from requorum.audit.journal.file import JournalError
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.backups.decryption import IdentityError
-    from requorum.backups.encryption import parse_recipients
-    from requorum.engine.backups.catalog import backups_location
+    from requorum.backups.catalog import backups_location
+    from requorum.backups.encryption import IdentityError, parse_recipients
     from requorum.plugin import signals
     from requorum.procedures.backup.procedure import NoBackupError, take_backup
     from requorum.remote import LocalDiskFullError
     from requorum.remote.control_lock import LockedError
 
-    location = args.to.absolute() if isinstance(args.to, Path) else args.to or backups_location(inventory)
+    location = args.to.absolute() if isinstance(args.to, Path) else args.to or backups_location(inventory.backup.to)
     signals.install_handlers()
     try:
         recipients = parse_recipients([*args.encrypt_to, *inventory.backup.encrypt_to])

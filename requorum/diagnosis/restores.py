@@ -50,7 +50,6 @@ class RestoredCluster:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of `hosts`."""
         return tuple(facts.name for facts in self.hosts)
 
     @property

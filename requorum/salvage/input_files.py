@@ -64,14 +64,10 @@ def require_idle(path: Path, stamp: Stamp) -> None:
     """Raise SnapshotError if etcd has a file open, or if the file has changed since `stamp` was taken."""
     if _is_locked(path):
         remedy = "Stop etcd, then repeat the command. To leave etcd running, give a file from `etcdctl snapshot save`."
-        raise SnapshotError(
-            Problem(
-                "input-in-use", "", f"{printable(str(path))} is locked by a running etcd or another program.", remedy
-            )
-        )
+        raise refusal("input-in-use", f"{path} is locked by a running etcd or another program.", remedy)
     if stamp_of(path) != stamp:
         remedy = "Wait until the copy has finished, or stop the etcd that writes to it. Then repeat the command."
-        raise SnapshotError(Problem("input-in-use", "", f"{printable(str(path))} is still changing.", remedy))
+        raise refusal("input-in-use", f"{path} is still changing.", remedy)
 
 
 def _is_locked(path: Path) -> bool:

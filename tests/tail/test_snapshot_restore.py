@@ -17,7 +17,7 @@ from requorum.changes.sandbox_restore import NOT_RESTORED
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities
 from requorum.facts.state import key_pages
-from requorum.procedures.restore.comparison import Findings, compare_members
+from requorum.procedures.restore.fixture import Findings, compare_members
 from requorum.procedures.restore.snapshots.trial import trial_script
 from requorum.remote import Remote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64

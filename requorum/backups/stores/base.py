@@ -38,7 +38,6 @@ class Writer:
         self._write, self._size, self._digest = write, 0, hashlib.sha256()
 
     def write(self, data: bytes) -> int:
-        """Write all of the data."""
         self._write(data)
         self._digest.update(data)
         self._size += len(data)
@@ -49,7 +48,6 @@ class Writer:
 
     @property
     def written(self) -> SavedFile:
-        """The size and hash so far."""
         return SavedFile(self._size, self._digest.hexdigest())
 
 

@@ -37,13 +37,12 @@ class DirectoryStore(Store):
             yield
 
     @contextmanager
-    def unfinished(self) -> Iterator[tuple[Path, datetime]]:
-        """Yield the directory for a new backup, and its time. It is removed unless it is published. Raises OSError."""
+    def begin(self) -> Iterator[NewBackup]:
         name, now = self._unused_name(lambda name: os.path.lexists(self.location / name))
         part = self.location / f"{name}{PARTIAL}"
         part.mkdir(mode=0o700)
         try:
-            yield part, now
+            yield _NewDirectory(self, part, now)
         finally:
             shutil.rmtree(part, ignore_errors=True)
 
@@ -58,11 +57,6 @@ class DirectoryStore(Store):
         finally:
             os.close(descriptor)
         return Backup(LocalFolder(directory), manifest)
-
-    @contextmanager
-    def begin(self) -> Iterator[NewBackup]:
-        with self.unfinished() as (part, now):
-            yield _NewDirectory(self, part, now)
 
     def remove(self, backup: Backup) -> None:
         shutil.rmtree(backup.directory.rename(f"{backup.directory}{PARTIAL}"))

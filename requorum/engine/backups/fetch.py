@@ -115,7 +115,6 @@ class _Fetcher:
         self.cancelled = threading.Event()
 
     def change(self, pending: FetchPending) -> _Fetch:
-        """Return the change that completes a fetch."""
         return _Fetch(
             pending.host,
             pending.place,
@@ -300,11 +299,9 @@ class BackgroundFetch:
         self._thread = threading.Thread(target=self._follow, name="requorum-fetch", daemon=True)
 
     def start(self) -> None:
-        """Start following the journal."""
         self._thread.start()
 
     def unfetched(self) -> list[FetchPending]:
-        """Return the backups that are not on the control node yet."""
         with suppress(JournalError, OSError):
             return _Ledger(self._journal.path).refresh().unfetched
         return []

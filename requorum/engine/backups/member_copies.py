@@ -13,8 +13,6 @@ from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem
 from requorum.remote import UnexpectedOutputError, harmless
 
-__all__ = ["check_copy_complete", "discard_advice", "has_database", "has_wal", "verified_revision"]
-
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)
 _DAMAGE = re.compile(r"integrity check failed|freepages|\bpage\b|invalid database|checksum")
 _SEGMENT = re.compile(r"^\w+  \./(.*/)?[0-9a-f]+-[0-9a-f]+\.wal$", re.MULTILINE)
@@ -31,7 +29,6 @@ def has_wal(sums: str) -> bool:
 
 
 def has_database(sums: str) -> bool:
-    """Return whether a checksum file lists the member's database."""
     return bool(_DATABASE.search(sums))
 
 

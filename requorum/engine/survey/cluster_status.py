@@ -9,10 +9,9 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from requorum.backups.catalog import open_backups
+from requorum.backups.catalog import backups_location, open_backups
 from requorum.diagnosis.preflight.capacity import database_bytes, quota_bytes
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.backups.catalog import backups_location
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 
@@ -76,7 +75,7 @@ def _certificate_expiries(facts: HostFacts) -> Iterator[int]:
 
 def _backup_time(inventory: Inventory) -> int | None:
     try:
-        backups = open_backups(backups_location(inventory), inventory.cluster, quick=True).backups(limit=1)
+        backups = open_backups(backups_location(inventory.backup.to), inventory.cluster, quick=True).backups(limit=1)
     except OSError:
         return None
     return int(backups[0].manifest.taken_at.timestamp()) if backups else None

@@ -9,9 +9,9 @@ from requorum import operations
 from requorum.changes.executor import Executor
 from requorum.engine import paths
 from requorum.engine.backups.fetch import fetch_later
-from requorum.engine.backups.member_copies import discard_advice, verified_revision
+from requorum.engine.backups.member_copies import verified_revision
 from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
 from requorum.engine.host import Host
 from requorum.facts.host import HostFacts
 from requorum.plugin.steps.step import note, note_each, record_backup

@@ -282,9 +282,7 @@ class UnlockedShell:
     remote: Remote
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
-        """Run a script. Raises RemoteError."""
         return self.remote.run(script, seconds=seconds)
 
     def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
-        """Pass a script's output to a sink. Raises RemoteError and the sink's errors."""
         self.remote.stream(script, open_sink, seconds=seconds, size=size, to=to)

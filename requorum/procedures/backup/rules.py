@@ -22,8 +22,13 @@ RESERVE = 2 * SEGMENT
 
 def healthy_voters(reached: Sequence[HostFacts]) -> list[HostFacts]:
     """Return the voters that are part of a quorum, with followers before the leader."""
-    voters = [(f, f.api.status) for f in reached if f.api.is_healthy and f.api.status and not f.api.status.is_learner]
-    return [facts for facts, status in sorted(voters, key=lambda one: one[1].leader == one[1].member_id)]
+    voters = (f for f in reached if f.api.is_healthy and f.api.status and not f.api.status.is_learner)
+    return sorted(voters, key=is_leader)
+
+
+def is_leader(facts: HostFacts) -> bool:
+    status = facts.api.status
+    return status is not None and status.leader == status.member_id
 
 
 def objections(inventory: Inventory, reached: Sequence[HostFacts], unreachable: Mapping[str, str]) -> list[Problem]:

@@ -6,7 +6,9 @@ import errno
 import os
 import shlex
 import tarfile
+import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
@@ -14,21 +16,27 @@ from pathlib import Path, PurePosixPath
 
 from requorum import invocation
 from requorum.audit.integrity.verify import Status
+from requorum.audit.text import size
 from requorum.backups.catalog import open_backup
 from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.backups.stores.base import StoreError
+from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
+from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import Location
 from requorum.problems import Problem
-from requorum.procedures.backup.trial import try_restore
+from requorum.procedures.backup.hosts import open_remotes, survey_hosts, workspace
+from requorum.procedures.backup.rules import healthy_voters, is_leader
+from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
+from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs, start_in_sandbox
 from requorum.procedures.v2.changes import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
-from requorum.remote import LocalDiskFullError, temp_directory
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.salvage.inputs import open_inputs
 
 Row = tuple[str, str]
@@ -48,12 +56,10 @@ _FILE_HEADLINES = {
     Status.UNSEALED: "Every record of {path} is readable, but it has no checksum to verify.",
     Status.UNUSABLE: "{path} could not be checked completely.",
 }
-
-
-def verify_snapshot(path: Path) -> tuple[int, int]:
-    """Verify a snapshot as a restore will, and return its revision and key count. Raises DataError."""
-    snapshot = read_saved_snapshot(path)
-    return snapshot.revision, snapshot.key_count
+RESERVE = 512 << 20
+"""The bytes of memory, and of space, that must remain for the member."""
+KUBELET_SHARE = 0.15
+"""By default, the kubelet evicts pods when less than this share of its disk is free."""
 
 
 def read_saved_snapshot(path: Path) -> Snapshot:
@@ -133,11 +139,8 @@ def verify_file(path: Path, identities: Sequence[Path], inventory: Inventory | N
             rows += [("note", note) for note in snapshot.notes]
             if inventory:
                 problems, result = try_restore(inventory, snapshot)
-                rows += (
-                    [("restored", result)]
-                    if result
-                    else [*_describe(problems), ("error", "The restore test did not pass.")]
-                )
+                failure = [*_describe(problems), ("error", "The restore test did not pass.")]
+                rows += [("restored", result)] if result else failure
     except SnapshotError as error:
         rows = _describe([error.problem])
     status = _status_of(rows)
@@ -162,13 +165,7 @@ def _unreadable(location: Location, error: OSError) -> list[Row]:
 
 def _describe(problems: Sequence[Problem]) -> list[Row]:
     label = "mismatch" if all(one.code in _DAMAGE_CODES for one in problems) else "error"
-    found = [
-        (
-            label,
-            f"{one.host}: {one.summary}" if one.host else one.summary,
-        )
-        for one in problems
-    ]
+    found = [(label, f"{one.host}: {one.summary}" if one.host else one.summary) for one in problems]
     return [*found, *(("next", one.remedy) for one in problems)]
 
 
@@ -256,3 +253,89 @@ def _contents(backup: Backup) -> Iterator[Row]:
         yield "note", f"The v2 data was not saved in this backup: {manifest.v2_error}"
     for name in sorted(set(backup.folder.names()) - {MANIFEST, *manifest.files}):
         yield "note", f"{name} is not part of the backup and was not checked."
+
+
+def try_restore(inventory: Inventory, snapshot: Snapshot) -> tuple[list[Problem], str]:
+    """Start a snapshot in a sandbox on one of the cluster's hosts. Return the problems, or else a description of the test.
+
+    The host's member must not suffer. So the test takes no host lock, leaves a reserve of memory and space, and writes only
+    to a directory that is removed when the connection ends. The leader's host is the last choice.
+    """
+    with ExitStack() as cleanup:
+        pool = cleanup.enter_context(ThreadPoolExecutor(max_workers=len(inventory.etcd.hosts)))
+        remotes = open_remotes(inventory, cleanup)
+        reached, errors = survey_hosts(inventory, remotes, pool)
+        if busy := [facts.name for facts in reached if facts.lock and facts.lock.alive]:
+            remedy = "Repeat the test when it has finished."
+            return [Problem("backup-during-recovery", busy[0], "A recovery is running.", remedy)], ""
+        if problems := check_can_spare_member(reached):
+            return problems, ""
+        problems = [_unusable(error) for error in errors]
+        for facts in sorted(reached, key=is_leader):
+            remote, directory = remotes[facts.name], inventory.backup.directory
+            try:
+                share = KUBELET_SHARE if facts.advisor.is_run_by_kubelet else 0
+                obstacles = check_sandbox(facts, "tests the snapshot") or check_room(remote, snapshot, directory, share)
+                if obstacles:
+                    problems += obstacles
+                    continue
+                with workspace(remote, directory) as own:
+                    return [], _try_on(Upload(remote, snapshot, own), facts)
+            except SnapshotError as error:
+                problems.append(error.problem)
+            except RemoteError as error:
+                problems.append(_unusable(error))
+        return problems, ""
+
+
+def check_can_spare_member(reached: Sequence[HostFacts]) -> list[Problem]:
+    """Return a problem if members are down, so that the load of the test could cost the cluster its quorum."""
+    healthy = healthy_voters(reached)
+    voters = sum(not member.is_learner for member in healthy[0].members) if healthy else 0
+    if len(healthy) >= min(voters, voters // 2 + 2):
+        return []
+    summary = f"Only {len(healthy)} of {voters} members are known to be healthy, and the test would load one of them."
+    return [Problem("backup-no-quorum", "", summary, "Run `requorum recover` first, or leave out -i.")]
+
+
+def _unusable(error: RemoteError) -> Problem:
+    return Problem("snapshot-upload-failed", error.host, f"The test cannot run there: {error.found}", error.advice)
+
+
+def check_room(remote: Remote, snapshot: Snapshot, directory: PurePosixPath, share: float = 0) -> list[Problem]:
+    """Return a problem for memory and for space, if the host lacks it. `share` of the disk must remain.
+
+    Raises SnapshotError and RemoteError."""
+    disk = Upload(remote, snapshot, directory).inspect()
+    memory, space, reserve = disk.memory, disk.free, RESERVE + int(share * disk.total)
+    if memory < 0:  # An old kernel reports only the unused memory.
+        kib = remote.run(harmless("awk '$1 == \"MemFree:\" {print $2}' /proc/meminfo")).stdout.strip()
+        memory = int(kib) << 10 if kib.isdecimal() else 0
+    problems = []
+    if memory < (needed := snapshot.size + RESERVE):
+        summary = f"It has {size(memory)} of memory available, and the restore test needs {size(needed)}."
+        remedy = "Free memory there, or name the inventory of a test cluster with the same version of etcd."
+        problems.append(Problem("snapshot-no-space", remote.name, summary, remedy))
+    if space < (needed := 2 * snapshot.size + SANDBOX_EXTRA + reserve):
+        summary = f"{directory} has {size(space)} free, and the restore test needs {size(needed)}."
+        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
+        problems.append(Problem("snapshot-no-space", remote.name, summary, remedy))
+    return problems
+
+
+def _try_on(upload: Upload, surveyed: HostFacts) -> str:
+    """Describe a test that passed. Raises SnapshotError and RemoteError."""
+    snapshot = upload.snapshot
+    with sandbox_programs(upload.remote, surveyed, is_locked=False) as (facts, adapt):
+        if unfit := check_not_newer(snapshot, [facts]) or check_restore_tool(facts, bumps=False):
+            raise SnapshotError(unfit[0])
+        began = time.monotonic()
+        upload.send()
+        sent = time.monotonic()
+        if problems := start_in_sandbox(upload, facts, adapt, is_locked=False):
+            raise SnapshotError(problems[0])
+        return (
+            f"etcd {facts.machine.etcd_version} on {facts.name} started the snapshot in a sandbox, and served the "
+            f"manifest's {snapshot.key_count} keys at revision {snapshot.revision}. "
+            f"The upload took {sent - began:.1f} s, and the restore and start {time.monotonic() - sent:.1f} s."
+        )

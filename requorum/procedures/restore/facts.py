@@ -31,7 +31,8 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
         facts = replace(facts, has_v2_data=facts.enables_v2 and _has_v2_data(remote, facts))
         if snapshot.replayed or data.db is None or not 1 < data.db.revision <= snapshot.revision:
             return facts
-        return replace(facts, matches_snapshot=_has_record(remote, facts.conf.snap_dir, data.db.revision, snapshot))
+        below = (data.db.revision + 1).to_bytes(8, "big")
+        return replace(facts, matches_snapshot=has_record(remote, facts.conf.snap_dir, snapshot, below))
 
     with ThreadPoolExecutor(max_workers=max(1, len(survey))) as pool:
         return {**survey, **{facts.name: facts for facts in pool.map(read, reached_hosts(survey))}}
@@ -51,10 +52,10 @@ def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
     return result.stdout.strip() != "no"
 
 
-def _has_record(remote: Remote, snap: str, revision: int, snapshot: Snapshot) -> bool:
-    """Return whether a database at `revision` has the snapshot's newest record up to there; False if that is unknown."""
+def has_record(remote: Remote, snap: str, snapshot: Snapshot, below: bytes) -> bool:
+    """Return whether the database in `snap` has the snapshot's newest record below a key; False if that is unknown."""
     try:
-        record = read_local(snapshot.local_path, read_record((revision + 1).to_bytes(8, "big")))
+        record = read_local(snapshot.local_path, read_record(below))
         return record is not None and record == read_database(remote, snap, read_record(record[1]))
     except (DataError, RemoteError, OSError):
         return False

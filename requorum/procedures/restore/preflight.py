@@ -121,7 +121,6 @@ def _highest_revision(facts: HostFacts) -> int:
 
 
 def check_versions(snapshot: Snapshot, hosts: Sequence[HostFacts]) -> list[Problem]:
-    """Return why these hosts cannot restore the snapshot."""
     return [*check_not_newer(snapshot, hosts), *(problem for facts in hosts for problem in check_etcdutl(facts))]
 
 

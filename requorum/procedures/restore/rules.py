@@ -257,7 +257,6 @@ def missing_result_problem(cluster: RestoredCluster, backup_directory: PurePosix
 
 
 def _unfinished(cluster: RestoredCluster, snapshot: Snapshot | None) -> Problem:
-    """Return the refusal of a run that has no snapshot, or another one."""
     restore, remedy = cluster.restore, _how_to_finish(cluster)
     summary = f"The restore of {restore.source} (SHA-256 {restore.snapshot[:16]}) is unfinished"
     if snapshot is None:

@@ -51,7 +51,6 @@ class OldKeys:
         """Where the keys come from; empty for etcd's own history."""
 
     def close(self) -> None:
-        """Remove the temporary copies."""
         self._cleanup.close()
 
     def read(self, facts: HostFacts) -> Keys | None:

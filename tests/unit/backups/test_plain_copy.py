@@ -16,7 +16,7 @@ import pytest
 
 from lab import wait
 from requorum import cli, invocation
-from requorum.backups import decryption, unpack
+from requorum.backups import encryption, unpack
 from requorum.backups.encryption import parse_recipients
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.inventory.problem import quoted
@@ -132,7 +132,7 @@ def test_no_private_key_of_age_is_recorded(prefix: str) -> None:
 
 
 def test_an_unsupported_recipient_is_named() -> None:
-    with pytest.raises(decryption.IdentityError, match="post-quantum"):
+    with pytest.raises(encryption.IdentityError, match="post-quantum"):
         parse_recipients(["age1pq1" + "q" * 1952])
 
 
@@ -157,9 +157,9 @@ def test_the_decrypted_size_is_limited(recipient: str, tmp_path: Path, monkeypat
 
 
 def test_a_full_disk_is_not_reported_as_damage(recipient: str, tmp_path: Path) -> None:
-    identities = decryption.load_identities([tmp_path / "key"])
+    identities = encryption.load_identities([tmp_path / "key"])
     with open("/dev/full", "wb", buffering=0) as full, pytest.raises(OSError, match="No space"):
-        decryption.decrypt(io.BytesIO(encrypt(b"short", recipient)), full.write, identities)
+        encryption.decrypt(io.BytesIO(encrypt(b"short", recipient)), full.write, identities)
 
 
 def test_a_killed_process_group_leaves_no_temporary_data(tmp_path: Path) -> None:

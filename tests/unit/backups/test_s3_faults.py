@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 
 from requorum.backups.catalog import open_backups, open_folder
-from requorum.backups.stores import s3_streams
+from requorum.backups.stores import s3
 from requorum.backups.stores.base import StoreError
 from requorum.backups.stores.s3_client import QUICK, S3Client
-from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.inventory import InventoryError, load
 from requorum.parsing.location import S3Url
+from requorum.procedures.backup.newest import inspect_newest_backup
 from tests.unit.procedures.backup.test_catalog import inventory
 
 URL = S3Url("bucket", "etcd")
@@ -105,11 +105,11 @@ def test_only_the_request_that_creates_an_object_asks_for_encryption(
 ) -> None:
     monkeypatch.setenv("REQUORUM_S3_SSE", method or "")
     monkeypatch.setenv("REQUORUM_S3_SSE_KMS_KEY_ID", key or "")
-    monkeypatch.setattr(s3_streams, "PART_BYTES", 4)
+    monkeypatch.setattr(s3, "PART_BYTES", 4)
     fake.replies += [(200, "<R><UploadId>1</UploadId></R>", 0)] * 5
     client = S3Client(URL)
     for content in (b"one", b"in parts"):
-        with s3_streams.upload(client, URL) as write:
+        with s3.upload(client, URL) as write:
             write(content)
     assert fake.encryptions == [(method, key)] * 2 + [(None, None)] * 3
 

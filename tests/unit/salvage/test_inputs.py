@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from requorum.backups import unpack
-from requorum.backups.decryption import ZSTD
+from requorum.backups.encryption import ZSTD
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.cli import main
 from requorum.salvage.inputs import open_inputs

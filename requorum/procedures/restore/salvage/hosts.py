@@ -11,11 +11,11 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
+from requorum.backups.snapshot_file import SnapshotError, read_file
 from requorum.engine.survey import wal_cache
 from requorum.engine.survey.member_data import fetch_database
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import read_db, read_record
+from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME
@@ -26,6 +26,7 @@ from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
 from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
+from requorum.procedures.restore.facts import has_record
 from requorum.procedures.restore.snapshots.found import FoundSnapshot
 from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, search_host
 from requorum.procedures.restore.snapshots.source import SnapshotSource
@@ -55,11 +56,10 @@ class HostProvider:
         runs: Path,
         given: Snapshot | None,
     ) -> None:
-        self._inventory, self._hosts, self._cleanup = inventory, hosts, ExitStack()
-        given_ids = given.member_ids if given else frozenset()
+        self.inventory, self.remotes, self.hosts, self.runs, self.cleanup = inventory, remotes, hosts, runs, ExitStack()
         self.members: Sequence[Member] = [_member_of(facts) for facts in hosts]
-        self.bases: Bases = _HostBases(inventory, remotes, hosts, runs, self._cleanup)
-        self.wals: Wals = _HostWals(remotes, hosts, str(inventory.backup.directory), self._cleanup, given_ids)
+        self.bases: Bases = _HostBases(self)
+        self.wals: Wals = _HostWals(self, given.member_ids if given else frozenset())
         self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
         self.advice, self.preferred = RECOVERY, inventory.decisions.survivor
 
@@ -67,17 +67,16 @@ class HostProvider:
         """Return the number of voters and their WALs. Every host of the inventory counts as one."""
         listed = (
             facts.data.members
-            for facts in self._hosts
+            for facts in self.hosts
             if facts.data and facts.data.log and not facts.data.membership_conflict
         )
         voters = max(
-            [len(self._inventory.etcd.hosts), *(sum(not one.is_learner for one in members) for members in listed)]
+            [len(self.inventory.etcd.hosts), *(sum(not one.is_learner for one in members) for members in listed)]
         )
         return voters, log.members
 
     def close(self) -> None:
-        """Remove the copies."""
-        self._cleanup.close()
+        self.cleanup.close()
 
 
 def _member_of(facts: HostFacts) -> Member:
@@ -98,18 +97,10 @@ def _member_of(facts: HostFacts) -> Member:
 
 
 class _HostBases(Bases):
-    def __init__(
-        self,
-        inventory: Inventory,
-        remotes: Mapping[str, Remote],
-        hosts: Sequence[HostFacts],
-        runs: Path,
-        cleanup: ExitStack,
-    ) -> None:
-        super().__init__(cleanup)
-        self._inventory, self._remotes, self._hosts = inventory, remotes, hosts
-        self._runs = runs
-        self._has_asked_bucket = False
+    def __init__(self, provider: HostProvider) -> None:
+        super().__init__(provider.cleanup)
+        self._inventory, self._remotes, self._hosts = provider.inventory, provider.remotes, provider.hosts
+        self._runs, self._has_asked_bucket = provider.runs, False
         self._files: dict[Base, Path] = {}
 
     @cached_property
@@ -169,12 +160,7 @@ class _HostBases(Bases):
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         facts = next(one for one in self._hosts if one.name == member.name)
-        try:
-            record = read_local(snapshot.local_path, read_record(b"\xff"))
-            remote = self._remotes[facts.name]
-            return record is not None and record == read_database(remote, facts.conf.snap_dir, read_record(record[1]))
-        except (DataError, RemoteError, OSError):
-            return False
+        return has_record(self._remotes[facts.name], facts.conf.snap_dir, snapshot, b"\xff")
 
     def _summarize_own(self, facts: HostFacts) -> list[Base]:
         snap = facts.conf.snap_dir
@@ -228,17 +214,10 @@ class _HostBases(Bases):
 
 
 class _HostWals(Wals):
-    def __init__(
-        self,
-        remotes: Mapping[str, Remote],
-        hosts: Sequence[HostFacts],
-        backups: str,
-        cleanup: ExitStack,
-        given_ids: frozenset[int],
-    ) -> None:
-        super().__init__([_member_of(facts) for facts in hosts])
-        self._remotes, self._hosts, self._backups, self._cleanup = remotes, hosts, backups, cleanup
-        self._given_ids = given_ids
+    def __init__(self, provider: HostProvider, given_ids: frozenset[int]) -> None:
+        super().__init__(provider.members)
+        self._remotes, self._hosts, self._cleanup = provider.remotes, provider.hosts, provider.cleanup
+        self._backups, self._given_ids = str(provider.inventory.backup.directory), given_ids
 
     def _is_in_member_directory(self, wal: Wal) -> bool:
         """Return whether a WAL is in its member's data or WAL directory, where a recovery puts what it moves aside."""

@@ -48,7 +48,6 @@ class Replayer:
         self._later: str | None = None
 
     def close(self) -> None:
-        """Remove the temporary copies."""
         self._cleanup.close()
 
     def choose(

@@ -53,7 +53,6 @@ def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) 
 
 
 def describe_offer(*, is_automatic: bool) -> str:
-    """Return the command that salvages, with its introduction."""
     if not is_automatic:
         return lines("If there is no intact data to mount or put back, salvage what is left:", salvage_command())
     how = "A recovery salvages what the members' files and the backups contain. It shows any loss before it asks:"
@@ -84,7 +83,6 @@ def describe_repeat(rebuilt_at: int, revision: int) -> str:
 
 
 def describe_later_writes(wal: str) -> str:
-    """Return the notice that a plain restore drops writes which a WAL still has."""
     return lines(
         f"The WAL in {wal} has later writes than the snapshot. To keep them, run this instead:",
         command(invocation.command("recovery", to_revision=LATEST)),

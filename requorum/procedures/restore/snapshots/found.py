@@ -154,7 +154,6 @@ def _rows(found: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | None
 
 
 def describe_snapshot(one: FoundSnapshot) -> str:
-    """Return an indented line with the source, the revision, the age and the size."""
     details = [] if one.revision is None else [f"revision {one.revision}"]
     details += [f"{'taken' if one.cluster_id else 'file modified'} {age(max(0, one.age))} ago", size(one.size)]
     details += [] if one.has_checksum else ["a copy without a checksum"]

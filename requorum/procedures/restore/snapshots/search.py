@@ -5,33 +5,32 @@ from __future__ import annotations
 import math
 import os
 import posixpath
+import re
 import shlex
 import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
-from requorum.backups.catalog import open_backups
-from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, MAGIC_BYTES, format_of
+from requorum.backups.catalog import backups_location, open_backups
+from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
 from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
 from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.backups.stores.base import StoreError
 from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.backups.catalog import backups_location
+from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url
-from requorum.procedures.restore.snapshots import host_files as snapshot_files
 from requorum.procedures.restore.snapshots.found import FoundSnapshot, needs_snapshot, with_snapshots
-from requorum.procedures.restore.snapshots.host_files import IGNORED, NEWEST, SnapshotFile
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
 from requorum.threads import start_daemon
 
@@ -43,6 +42,16 @@ BUCKET_SECONDS = 10
 """How long a search waits for S3, including the lookups of its address and of the credentials."""
 _NEWEST_IN_BUCKET = 48
 _DEPTH = 5
+NEWEST = 200
+"""How many of the most recently modified files are opened."""
+IGNORED = (
+    "*.part", "etcd-scratch-*", "requorum-backup.*", f"{UPLOAD_PREFIX}*",
+    "*.crt", "*.key", "*.pem", "*.wal", "*.conf", "*.yaml", "*.json", "*-config.tar.gz",
+)  # fmt: skip
+"""What is incomplete or only a working copy, and the many other files of a backup."""
+_FIND_SECONDS = 10
+_PACKED = re.compile(r"(\.(gz|xz|bz2|zstd?|zip|tar|tgz))+$")
+_SNAPSHOT_NAME = re.compile(r"((^|\.)db|\.snap|snapshot[^.]*)([-._]\d[-\d:._TZ]*)?$")
 
 
 def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Iterable[Remote], runs: Path) -> Diagnosis:
@@ -84,7 +93,7 @@ def _search_bucket(url: S3Url, cluster: str) -> tuple[list[FoundSnapshot], str]:
 
 
 def _local_directory(inventory: Inventory) -> Path:
-    location = backups_location(inventory)
+    location = backups_location(inventory.backup.to)
     return location if isinstance(location, Path) else DEFAULT_DIRECTORY.absolute()
 
 
@@ -103,7 +112,9 @@ def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) 
 def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
     """Return the snapshots below a directory on a host; none if the host does not respond."""
     try:
-        files = snapshot_files.parse(remote.run(harmless(snapshot_files.command(directory, depth)), seconds=20).stdout)
+        output = remote.run(harmless(_search_command(directory, depth)), seconds=20).stdout
+        rows = (line.split(" ", 3) for line in output.split("\n") if line)
+        files = [SnapshotFile(path, int(size), float(age), found != DATABASE) for age, size, found, path in rows]
     except (RemoteError, ValueError):  # the refusal matters more than this list
         return []
     return _read_all(files, remote, time.monotonic() + READ_SECONDS)
@@ -121,16 +132,13 @@ def search_control_node(directory: Path, cluster: str, depth: int = _DEPTH) -> l
 def find_skipped(directory: str, only: str, remote: Remote | None = None) -> list[str]:
     """Return the files that may be damaged or unreadable snapshots, where a search found `only`. Raises RemoteError."""
     if remote:
-        output = remote.run(harmless(snapshot_files.list_command(directory, _DEPTH)), seconds=20).stdout
+        command = _find(directory, _DEPTH) + r" -type f \( -readable -printf 'r%p\n' -o -printf '-%p\n' \)"
+        output = remote.run(harmless(command), seconds=20).stdout
         files = {line[1:]: line[0] == "r" for line in output.split("\n") if line and line[1:] != only}
     else:
         paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS)
         files = {str(path): os.access(path, os.R_OK) for path in paths if not path.samefile(only)}
-    return sorted(
-        path
-        for path, is_readable in files.items()
-        if not is_readable or snapshot_files.is_named_like_snapshot(path, only)
-    )
+    return sorted(path for path, is_readable in files.items() if not is_readable or _is_named_like_snapshot(path, only))
 
 
 def search_runs(runs: Path) -> list[FoundSnapshot]:
@@ -243,3 +251,46 @@ def _with_summary(found: FoundSnapshot, db: Db, size: int) -> FoundSnapshot:
         has_checksum=bool(size % BLOCK),
         consistent_index=db.consistent_index or 0,
     )
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotFile:
+    """A file that begins like a database or an archive. Nothing else in it has been read."""
+
+    path: str
+    size: int
+    age: float
+    """The seconds since it was modified, by the clock of its machine."""
+    is_packed: bool
+
+
+def _is_named_like_snapshot(path: str, known: str) -> bool:
+    """Return whether a file has a usual name for a snapshot, or differs from a known snapshot's only in its numbers."""
+    name, other = (_PACKED.sub("", posixpath.basename(one)) for one in (path, known))
+    return bool(_SNAPSHOT_NAME.search(name)) or re.sub(r"\d+", "0", name) == re.sub(r"\d+", "0", other)
+
+
+def _find(directory: str, depth: int) -> str:
+    ignored = " -o ".join(f"-name {shlex.quote(name)}" for name in IGNORED)
+    return (
+        f"timeout {_FIND_SECONDS} find -H {shlex.quote(directory)} -mindepth 1 -maxdepth {depth} "
+        f"\\( {ignored} -o -name $'*\\n*' \\) -prune -o"
+    )
+
+
+def _search_command(directory: str, depth: int) -> str:
+    """Return the command that prints each file's age, size, format and path. It goes by content, since names vary."""
+    tests = "\n    el".join(
+        f'if [ "${{head:{2 * at}:{2 * len(magic)}}}" = {magic.hex()} ]; then format={name}'
+        for name, at, magic in FORMATS
+    )
+    return f"""#: search for snapshots
+now=$(date +%s)
+{_find(directory, depth)} \
+  -type f -printf '%T@ %s %p\\n' 2>/dev/null | sort -rn | head -n {NEWEST} |
+  while read -r time size path; do
+    head=$(od -An -v -tx1 -w{MAGIC_BYTES} -N{MAGIC_BYTES} -- "$path" 2>/dev/null); head=${{head// /}}
+    {tests}
+    else continue; fi
+    echo "$((now - ${{time%.*}})) $size $format $path"
+  done"""

@@ -70,7 +70,6 @@ class SnapshotSource:
         return self._outcome.result()
 
     def close(self) -> None:
-        """Remove the temporary copy."""
         self._cleanup.close()
 
     def _run(self) -> Outcome:
@@ -104,14 +103,11 @@ class SnapshotSource:
                 raise self._not_found()
             if path.name == MANIFEST or (path.name in _SNAPSHOT_NAMES and _is_backup(path.parent)):
                 path = path.parent
-            if is_backup := path.is_dir() and (path / MANIFEST).exists():
-                archives = []
-            elif path.is_dir():
+            is_backup, archives = path.is_dir() and (path / MANIFEST).exists(), []
+            if path.is_dir() and not is_backup:
                 archives = _archives_in(path)
                 path = archives[0] if archives else self._snapshot_in(path)
-            elif path.is_file():
-                archives = []
-            else:
+            elif not (is_backup or path.is_file()):
                 summary = f"{path} is not a regular file. A snapshot is read more than once, so it cannot be a pipe."
                 raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
             for file in () if is_backup else archives or [path]:
@@ -156,9 +152,8 @@ class SnapshotSource:
         return replace(read_any(self._plain, str(url), lambda: self._temporary), modified_at=None)
 
     def _no_backup_at(self, url: S3Url, names: Sequence[str]) -> SnapshotError:
-        if backups := [
-            one for one in open_backups(url, self._cluster).backups(_MAX_LISTED) if one.has_whole_snapshot()
-        ]:
+        newest = open_backups(url, self._cluster).backups(_MAX_LISTED)
+        if backups := [one for one in newest if one.has_whole_snapshot()]:
             return _no_single_snapshot(str(url), "", list(map(describe_backup, backups)))
         summary = f"{url} has no {MANIFEST}, and contains no complete backup of the cluster {self._cluster}."
         listed = "".join(f"\n  {url / printable(name)}" for name in names[-_MAX_LISTED:])
@@ -219,12 +214,8 @@ class SnapshotSource:
             size, modified, path = _locate(remote, path)
             copy = self._temporary / "fetched" / "snapshot.db"
             copy.parent.mkdir()
-            remote.fetch(
-                watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}"),
-                copy,
-                seconds=STALL_SECONDS,
-                size=size,
-            )
+            script = watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}")
+            remote.fetch(script, copy, seconds=STALL_SECONDS, size=size)
         except LocalDiskFullError:
             raise
         except RemoteError as error:

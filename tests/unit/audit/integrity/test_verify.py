@@ -23,7 +23,7 @@ from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import Noted
 from requorum.audit.report.render import write_all
 from requorum.backups.format import Manifest, SavedFile
-from requorum.procedures.backup.verification import verify_snapshot
+from requorum.procedures.backup.verification import read_saved_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
 from tests.unit.facts.samples import Sample
@@ -334,7 +334,8 @@ def backup(tmp_path: Path) -> Path:
     (tmp_path / "a-config.tar.gz").write_text("settings")
     Journal(tmp_path / "journal.jsonl").add(Noted("backup", "a", "saved"))
     files = {path.name: SavedFile.of(path) for path in tmp_path.iterdir()}
-    revision, keys = verify_snapshot(tmp_path / "snapshot.db")
+    saved = read_saved_snapshot(tmp_path / "snapshot.db")
+    revision, keys = saved.revision, saved.key_count
     manifest = Manifest("prod", "c1", datetime.now(timezone.utc), "a", "3.4.23", revision, keys, files, {"b": "down"})
     (tmp_path / "manifest.json").write_text(manifest.text())
     return tmp_path

@@ -16,9 +16,9 @@ from requorum.backups.catalog import Pruned, prune
 from requorum.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
-from requorum.engine.backups.catalog import inspect_newest_backup
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load
+from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.restore.snapshots.search import suggest_snapshots
 from tests.unit import builders
 from tests.unit.builders import emptied, healthy, survey

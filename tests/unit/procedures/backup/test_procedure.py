@@ -25,7 +25,7 @@ from requorum.inventory import Backup as BackupSettings
 from requorum.operations import backup as operations
 from requorum.procedures.backup import hosts as backup_hosts
 from requorum.procedures.backup.hosts import PREFIX, holder_script
-from requorum.procedures.backup.trial import check_can_spare_member, check_room
+from requorum.procedures.backup.verification import check_can_spare_member, check_room
 from requorum.remote import UnreachableError
 from requorum.remote.lock import HostLock
 from tests.encrypted_backups import new_key
@@ -201,9 +201,9 @@ def test_a_full_control_node_is_refused(world: World, monkeypatch: pytest.Monkey
 
 def test_an_overlapping_backup_is_refused(world: World, capsys: pytest.CaptureFixture[str]) -> None:
     store = DirectoryStore(world.root / "to", "prod")
-    with store.locked(), store.unfinished() as (part, _):
+    with store.locked(), store.begin() as new:
         assert world.back_up() == 6
-        assert part.is_dir()
+        assert new.directory.is_dir()
     assert "Another run is in progress" in capsys.readouterr().err
 
 

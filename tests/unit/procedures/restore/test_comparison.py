@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from requorum.backups.snapshot_file import read_file
-from requorum.procedures.restore.comparison import compare_members
+from requorum.procedures.restore.fixture import compare_members
 from tests.unit.engine.fake_member import DATABASE, KEYS, REVISION, FakeMember
 
 

@@ -1,16 +1,14 @@
-"""Locate an inventory's backups, and check the newest."""
+"""Check the age and the files of a cluster's newest backup."""
 
 from __future__ import annotations
 
 import shlex
 import time
-from pathlib import Path
 
 from requorum import invocation
 from requorum.audit.text import size
 from requorum.audit.times import age
-from requorum.backups import format as backup_dir
-from requorum.backups.catalog import open_backups
+from requorum.backups.catalog import backups_location, open_backups
 from requorum.backups.stores.base import StoreError
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import SNAPSHOT
@@ -21,18 +19,12 @@ CLOCK_SLACK = 300
 """How many seconds a backup's time may be in the future, since another machine may have written it."""
 
 
-def backups_location(inventory: Inventory) -> Location:
-    """Return where the cluster's backups are if `--to` is not given."""
-    location = inventory.backup.to or backup_dir.DEFAULT_DIRECTORY
-    return location.absolute() if isinstance(location, Path) else location
-
-
 def inspect_newest_backup(inventory: Inventory) -> tuple[list[Problem], list[str]]:
     """Return the problems of the cluster's newest backup, and notes with its age.
 
     Without `backup.to` and `backup.max_age` no backup is expected, so there is never a problem.
     """
-    problems, notes = _inspect(inventory, backups_location(inventory))
+    problems, notes = _inspect(inventory, backups_location(inventory.backup.to))
     if inventory.backup.to or inventory.backup.max_age:
         return problems, notes
     return [], notes or ["No backup is checked. Set `backup.to` to the directory that `requorum backup` writes to."]
