@@ -246,4 +246,4 @@ def test_runbook_without_the_steps_claims_no_removal(tmp_path: Path, monkeypatch
     run.decide(problem.decisions)
     found = patroni.add_patroni(run)
     assert (problem.code, found.acts, found.patroni) == ("patroni-keys-remain", True, ())
-    assert any("keys are not removed" in text for _, text in membership_changes(run))
+    assert any("keys are not removed" in text for _, text in membership_changes(run.with_diagnosis(found)))
