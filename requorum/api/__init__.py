@@ -136,7 +136,7 @@ from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.bump.fixture import BumpCheck
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.certificates.procedure import CertificateRepair, unresponsive_members
-from requorum.procedures.certificates.renewal import needs_restart
+from requorum.procedures.certificates.rules import needs_restart
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.other_process import is_other_etcd
+from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.verdict.members import Hosts, Outage, Quorum
@@ -28,7 +29,6 @@ from requorum.facts.pki.certificates import PAIRS, is_address
 from requorum.facts.state.api import Api, Member
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
-from requorum.procedures.certificates.orders import certificate_orders, kinds_to_renew
 
 
 @dataclass(frozen=True)

@@ -28,6 +28,7 @@ from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.patroni import PatroniPlan
+from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.restores import RestorePlan
@@ -48,7 +49,6 @@ from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
-from requorum.procedures.certificates.orders import REPAIR, CertificateOrder, certificate_orders
 from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import Lock, LockedError

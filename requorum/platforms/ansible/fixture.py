@@ -8,6 +8,7 @@ from pathlib import Path
 
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
+from requorum.diagnosis.preflight import certificates
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
@@ -18,7 +19,6 @@ from requorum.platforms.ansible.groups import NotEditableError
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.reader import read
 from requorum.problems import Problem
-from requorum.procedures.certificates import orders as certificates
 from requorum.remote import UnexpectedOutputError
 
 _WRONG_CA = (

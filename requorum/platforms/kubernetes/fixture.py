@@ -19,6 +19,7 @@ from requorum.diagnosis.endpoints import (
     host_of_url,
     uses_own_member,
 )
+from requorum.diagnosis.preflight.certificates import REPAIR
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.fixtures.client_host import ClientHost
@@ -32,7 +33,6 @@ from requorum.platforms.kubernetes.components import API, COMPONENTS, manifest_p
 from requorum.platforms.kubernetes.facts import ControlPlaneHost, control_plane_of
 from requorum.platforms.kubernetes.verify import Verifier
 from requorum.problems import Problem
-from requorum.procedures.certificates.orders import REPAIR
 
 RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
 

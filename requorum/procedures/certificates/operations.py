@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from requorum.changes import Change
 from requorum.changes.files import WriteFile
+from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificate_requests import FOLDER
 from requorum.procedures.certificates.changes import (
@@ -16,8 +17,7 @@ from requorum.procedures.certificates.changes import (
     SignRequest,
     SignWithKey,
 )
-from requorum.procedures.certificates.orders import CertificateOrder
-from requorum.procedures.certificates.renewal import kinds_sharing_files
+from requorum.procedures.certificates.rules import kinds_sharing_files
 
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
+from requorum.diagnosis.preflight.certificates import REPAIR
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
@@ -19,8 +20,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificates import PAIRS
 from requorum.problems import Problem
 from requorum.procedures.base import Item
-from requorum.procedures.certificates import renewal
-from requorum.procedures.certificates.orders import REPAIR
+from requorum.procedures.certificates import rules as renewal
 from requorum.procedures.certificates.signers import host_time
 from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair

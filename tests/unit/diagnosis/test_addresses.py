@@ -19,6 +19,7 @@ from requorum.diagnosis.addresses import (
 )
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
 from requorum.diagnosis.marker import member_lines
+from requorum.diagnosis.preflight.certificates import certificate_orders
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.loss import Unread
 from requorum.diagnosis.verdict.unreachable import likely_urls
@@ -33,7 +34,6 @@ from requorum.platforms.endpoint_list import text_with_endpoints
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
 from requorum.procedures.abort.rules import plan_rollback
-from requorum.procedures.certificates.orders import certificate_orders
 from tests.unit import builders
 from tests.unit.builders import (
     STARTING,
@@ -52,9 +52,9 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.diagnosis.messages import with_starts
+from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 from tests.unit.etcd import units
 from tests.unit.made_certificates import CONF, certificate, files
-from tests.unit.procedures.certificates.test_orders import SIGNS
 
 Resolved = Mapping[str, tuple[str, ...]]
 

@@ -19,7 +19,7 @@ from requorum.platforms.ansible.reader import read
 from requorum.platforms.registry import platforms_for
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey
-from tests.unit.procedures.certificates.test_orders import SIGNS
+from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 
 BEFORE = b"# all\n[etcd]\netcd-[0:2].example.com a=1 \r\n[x]"
 ALONE = BEFORE.replace(b"etcd-[0:2]", b"etcd-0")

@@ -15,16 +15,16 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from lab import pki
 from requorum.api import operations
 from requorum.changes import Change
+from requorum.diagnosis.preflight.certificates import (
+    CertificateOrder,
+    certificate_orders,
+    check_client_certificates,
+)
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import preamble
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca, certificate_requests, certificates
 from requorum.procedures.certificates.changes import SIGNED, signed_path
-from requorum.procedures.certificates.orders import (
-    CertificateOrder,
-    certificate_orders,
-    check_client_certificates,
-)
 from requorum.procedures.certificates.signers import host_time
 from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
 from tests.unit.ca_folder import ME, RelocatedShell

@@ -20,9 +20,9 @@ from requorum.facts.pki.certificate_requests import CertificateRequests
 from requorum.facts.pki.certificates import Certificates
 from requorum.operations.marker import marker_for
 from requorum.parsing.urls import host_of
-from requorum.procedures.certificates import renewal
+from requorum.procedures.certificates import rules as renewal
 from requorum.procedures.certificates.procedure import CertificateRepair
-from requorum.procedures.certificates.renewal import needs_restart
+from requorum.procedures.certificates.rules import needs_restart
 from requorum.procedures.decision import give_verdict
 from requorum.procedures.registry import Procedures, repairable_faults
 from runbook import test_wrong_certificates as steps

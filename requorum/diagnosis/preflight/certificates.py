@@ -33,8 +33,8 @@ from requorum.facts.pki.certificates import (
 from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-from requorum.procedures.certificates import renewal
-from requorum.procedures.certificates.renewal import LOOPBACK, begun_kinds, configured_kinds, paths_of
+from requorum.procedures.certificates import rules as renewal
+from requorum.procedures.certificates.rules import LOOPBACK, begun_kinds, configured_kinds, paths_of
 from requorum.procedures.certificates.signers import Signer, explain_no_signer, find_signer, host_time
 
 MAX_COMMON_NAME = 64

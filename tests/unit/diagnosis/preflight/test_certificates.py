@@ -11,6 +11,12 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab import authority
+from requorum.diagnosis.preflight.certificates import (
+    CertificateOrder,
+    ca_hosts,
+    certificate_orders,
+    describe_missing_ca,
+)
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
@@ -18,12 +24,6 @@ from requorum.facts.pki import ca
 from requorum.facts.pki.ca import Ca
 from requorum.facts.pki.certificate_requests import CertificateRequests
 from requorum.procedures.certificates.fixture import Authority
-from requorum.procedures.certificates.orders import (
-    CertificateOrder,
-    ca_hosts,
-    certificate_orders,
-    describe_missing_ca,
-)
 from tests.unit.builders import (
     conf,
     emptied,
