@@ -7,7 +7,7 @@ import platform
 import secrets
 import socket
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -28,7 +28,7 @@ from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.patroni import PatroniPlan
-from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, certificate_orders
+from requorum.diagnosis.preflight.certificates import CertificateOrder, Renewal, certificate_orders
 from requorum.diagnosis.preflight.hosts import is_added
 from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.restores import RestorePlan
@@ -491,11 +491,21 @@ class Run:
 
     def orders(self) -> list[CertificateOrder]:
         """Return the certificates that must be issued for joining hosts, for a survivor that has moved, and in a repair."""
-        names = names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
         found = self.current_diagnosis
-        hosts = dict.fromkeys((found.survivor, *found.joiners, *(found.members if found.restore else ())))
-        renewed = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
-        return certificate_orders(self.inventory, self.reached, found.survivor, hosts, names, renewed)
+        if found.has_plan(Renewal):
+            return list(found.plan(Renewal).orders)
+        return certificate_orders(self.inventory, self.reached, found.survivor, self.certified_hosts, self.client_names)
+
+    @property
+    def certified_hosts(self) -> tuple[str, ...]:
+        """The hosts that get the certificates that they lack, in the order in which those are described."""
+        found = self.current_diagnosis
+        return found.survivor, *found.joiners, *(found.members if found.restore else ())
+
+    @property
+    def client_names(self) -> Mapping[str, Collection[str]]:
+        """The names by which clients connect to each host."""
+        return names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
 
     @property
     def added(self) -> set[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime, timezone
 
 from requorum import bundle
 from requorum.diagnosis.wording import command, lines
@@ -89,7 +88,7 @@ def check_common_name(
 
 def check_certificate(facts: HostFacts, certificate: ClientCertificate) -> list[Problem]:
     chain, path = certificate.chain, certificate.path
-    now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
+    now = facts.machine.time
     authorities = facts.certificates.certificates_in("trusted-ca-file")
     if not chain:
         fault = f"{path} is missing, or is not a PEM certificate."

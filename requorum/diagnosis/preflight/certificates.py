@@ -8,7 +8,7 @@ the member's name, and the node's client certificates are issued too.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from urllib.parse import urlsplit
@@ -17,9 +17,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
-from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
-from requorum.facts.pki.ca import certificates_of
+from requorum.facts.pki.ca import CaKey, certificates_of, is_valid, public_pem
 from requorum.facts.pki.certificates import (
     PAIRS,
     CertificateFile,
@@ -33,21 +33,30 @@ from requorum.facts.pki.certificates import (
 from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-from requorum.procedures.certificates import rules as renewal
-from requorum.procedures.certificates.rules import LOOPBACK, begun_kinds, configured_kinds, paths_of
-from requorum.procedures.certificates.signers import Signer, explain_no_signer, find_signer, host_time
 
 MAX_COMMON_NAME = 64
 """The longest CN, in characters (X.520, ub-common-name)."""
 
+LOOPBACK = ("localhost", "127.0.0.1", "::1")
+"""kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""
+
+
 _SAFE_NAME = re.compile(r"[A-Za-z0-9.:*_-]+")
 _FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 
-REPAIR = "certificates"
-"""The name of the repair that replaces expired or wrong certificates."""
 
 _MAX_SIGNER_SKEW_SECONDS = 60
 """How far the signer's clock may be from that of a host that only has to accept the new certificate."""
+
+
+@dataclass(frozen=True)
+class Signer:
+    """A CA that can sign now."""
+
+    host: str
+    certificate: x509.Certificate
+    key: str = ""
+    """The path of the key; empty for the CA in `ca.FOLDER`, which has its own settings and database."""
 
 
 @dataclass(frozen=True)
@@ -88,32 +97,54 @@ class CertificateOrder:
         return next(((key, pem) for one, key, pem in self.ca_keys if one == kind), None)
 
 
+@dataclass(frozen=True)
+class Renewal:
+    """The plan of the repair that replaces expired or wrong certificates."""
+
+    orders: tuple[CertificateOrder, ...] = ()
+    """All orders of the run, including those for joining hosts."""
+
+
+def configured_kinds(host: HostFacts) -> list[str]:
+    """Return those of `server` and `peer` that are in use, and whose certificate, key and CA bundle are all set."""
+    file = host.certificates.file
+    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
+
+
+def begun_kinds(host: HostFacts) -> set[str]:
+    """Return the kinds that an interrupted run has requested and not installed."""
+    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
+
+
+def paths_of(host: HostFacts, kind: str) -> tuple[str, str, str]:
+    """Return the paths of a certificate, its key and its CA bundle. One that is not set is empty."""
+
+    def path(setting: str) -> str:
+        file = host.certificates.file(setting)
+        return file.path if file else ""
+
+    if host.ca.kubeadm and kind in CLIENTS:
+        stem = host.ca.kubeadm.stem(kind)
+        return f"{stem}.crt", f"{stem}.key", path(PAIRS["server"].ca)
+    return path(PAIRS[kind].cert), path(PAIRS[kind].key), path(PAIRS[kind].ca)
+
+
 def certificate_orders(
     inventory: Inventory,
     reached: Mapping[str, HostFacts],
     survivor: str,
     hosts: Iterable[str],
     called: Mapping[str, Collection[str]],
-    renewed: Collection[str] = (),
 ) -> list[CertificateOrder]:
     """Return an order for each of `hosts` that needs new certificates to join the survivor, or for a new address.
 
-    `called` gives the names by which clients connect to each host. A certificate must cover them all. The hosts in
-    `renewed` get their expired or wrong certificates replaced, whether or not they join.
+    `called` gives the names by which clients connect to each host. A certificate must cover them all.
     """
-    survivor_facts = reached.get(survivor)
-    if survivor_facts is None:
-        return []
-    joining = list(hosts)
-
-    def order_for(host: HostFacts) -> CertificateOrder | None:
-        names, reissue = called.get(host.name, ()), inventory.host(host.name).certificates == "make"
-        usual = _order(reached, survivor_facts, host, names, reissue=reissue) if host.name in joining else None
-        if host.name in renewed and (kinds := renewal.kinds_to_replace(host, reached)):
-            return _renewal_order(reached, host, kinds.union(usual.kinds if usual else ()), names)
-        return usual
-
-    orders = (order_for(reached[name]) for name in dict.fromkeys((*joining, *renewed)) if name in reached)
+    orders = []
+    for name in dict.fromkeys(hosts):
+        if name in reached and survivor in reached:
+            reissue = inventory.host(name).certificates == "make"
+            orders.append(_order(reached, reached[survivor], reached[name], called.get(name, ()), reissue=reissue))
     return [order for order in orders if order is not None]
 
 
@@ -140,7 +171,7 @@ def _order(
 ) -> CertificateOrder | None:
     needed = {*(host.move.certificates if host.move else ())}
     needed |= {*(_kinds_to_issue(host, survivor, reissue=reissue) if host.name != survivor.name else ())}
-    signer, faults = _find_signer(reached, survivor)
+    signer, faults = find_cluster_signer(reached, survivor)
     if signer and host.name != survivor.name and host.certificates.file(PAIRS["server"].ca):
         # etcd itself needs no client certificate, so a node joins without them if no host can sign.
         needed |= {*clients_to_issue(host, survivor.certificates.certificates_in(PAIRS["server"].ca), reissue=reissue)}
@@ -150,29 +181,12 @@ def _order(
         return None
     own_kinds = [kind for kind in kinds if kind in PAIRS]
     bundles, problems = _ca_bundles(host, survivor, signer.certificate if signer else None, own_kinds, reissue=reissue)
-    order = _new_order(host, kinds, dict.fromkeys(kinds, signer) if signer else {}, client_names)
-    problems = [*([] if signer else [_no_signer_problem(host, kinds, faults)]), *problems]
-    return replace(order, trusted=tuple(bundles.items()), problems=(*problems, *_check_order(order, reached)))
+    order = new_order(host, kinds, dict.fromkeys(kinds, signer) if signer else {}, client_names)
+    problems = [*([] if signer else [no_signer_problem(host, kinds, faults)]), *problems]
+    return replace(order, trusted=tuple(bundles.items()), problems=(*problems, *check_order(order, reached)))
 
 
-def _renewal_order(
-    reached: Mapping[str, HostFacts], host: HostFacts, needed: Collection[str], client_names: Collection[str]
-) -> CertificateOrder:
-    kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
-    signers, faults = renewal.find_signers(host, kinds, reached)
-    order, subjects = _new_order(host, kinds, signers, client_names), []
-    for kind in kinds:
-        common_name, kept = renewal.subject_to_keep(host, kind, reached)
-        # Local clients may use any address on which etcd listens.
-        listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
-        names = _san_entries(host, {*client_names, *kept, *(listened & set(LOOPBACK))}) if kind in PAIRS else ()
-        subjects.append((kind, common_name or order.subject(kind)[0], names))
-    order = replace(order, subjects=tuple(subjects))
-    problems = [] if signers else renewal.check_can_sign(host, reached) or [_no_signer_problem(host, kinds, faults)]
-    return replace(order, problems=(*problems, *_check_order(order, reached)))
-
-
-def _new_order(
+def new_order(
     host: HostFacts, kinds: tuple[str, ...], signers: Mapping[str, Signer], client_names: Collection[str]
 ) -> CertificateOrder:
     return CertificateOrder(
@@ -182,7 +196,7 @@ def _new_order(
         trusted=(),
         authority=next((one.host for one in signers.values()), ""),
         common_name=_common_name(host),
-        names=_san_entries(host, {*client_names, *_names_to_keep(host)}),
+        names=san_entries(host, {*client_names, *_names_to_keep(host)}),
         ca_keys=tuple(
             (kind, one.key, one.certificate.public_bytes(Encoding.PEM).decode())
             for kind, one in signers.items()
@@ -191,7 +205,7 @@ def _new_order(
     )
 
 
-def _check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> Iterator[Problem]:
+def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> Iterator[Problem]:
     host = reached[order.host]
     if not host.ca.has_openssl:
         summary = (
@@ -225,7 +239,8 @@ def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> t
     files, conf = host.certificates, host.conf
     configured = configured_kinds(host)
     if reissue and (
-        files.problems(conf, host_time(host)) or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
+        files.problems(conf, host.machine.time)
+        or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
     ):
         return tuple(configured)
     if host.ca.kubeadm and not all(_file(host, PAIRS[kind].ca).there for kind in configured):
@@ -275,7 +290,7 @@ def _member_fqdn(host: HostFacts) -> str:
     return host.conf.name if _FQDN.fullmatch(host.conf.name) else ""
 
 
-def _san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
+def san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
     """Return every address and then every name of a host, such as `IP:192.0.2.1` and `DNS:etcd-1.example.com`."""
     advertised = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
     own = (host.conf.name, *LOOPBACK) if host.ca.kubeadm else (host.name, host.machine.hostname, _member_fqdn(host))
@@ -294,7 +309,7 @@ def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
     }
 
 
-def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[Signer | None, list[str]]:
+def find_cluster_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[Signer | None, list[str]]:
     """Return what can sign with the CA that the survivor trusts, or else the faults of each CA found."""
     trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
     signer, faults = find_signer(reached.values(), trusted, survivor.name)
@@ -304,7 +319,7 @@ def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple
     return signer, faults
 
 
-def _no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str]) -> Problem:
+def no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str]) -> Problem:
     host = facts.name
     reason, remedy = explain_no_signer(faults, facts.ca.kubeadm.directory if facts.ca.kubeadm else ca.FOLDER)
     return Problem(
@@ -335,35 +350,9 @@ def _ca_bundles(
     return bundles, list(dict.fromkeys(problems))  # both kinds usually share one bundle
 
 
-def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survivor: str) -> list[str]:
-    """Return a warning if the cluster's CA is lost, unreachable or unusable.
-
-    If no host has the CA directory, the cluster's CA is managed elsewhere, and there is no warning.
-    A cluster without TLS needs no CA.
-    """
-    reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
-    survivor_facts = reached.get(survivor)
-    if survivor_facts is None or not any(facts.ca.there for facts in reached.values()):
-        return []
-    if all(url.startswith("http:") for url in (*survivor_facts.conf.peer_urls, *survivor_facts.conf.client_urls)):
-        return []
-    signer, faults = _find_signer(reached, survivor_facts)
-    if signer:
-        return []
-    reason, remedy = explain_no_signer(faults)
-    unreachable = [name for name in survey if name not in reached]
-    if unreachable and not faults:
-        reason += f" It may be on an unreachable host: {', '.join(unreachable)}."
-    consequence = (
-        "Until that is fixed, new hosts cannot get certificates. "
-        "Do not scale up with the cluster's installer: it would silently create a new CA that no member trusts."
-    )
-    return [f"{reason}\n{consequence}\n{remedy}"]
-
-
 def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissue: bool) -> list[str]:
     """Return the client certificates that a node lacks. With `reissue`, add those that etcd would not accept."""
-    now = host_time(host)
+    now = host.machine.time
 
     def is_usable(pem: bytes) -> bool:
         chain = certificates_of(pem)
@@ -375,7 +364,7 @@ def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissu
 
 def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
     """Return a problem for each of a node's client certificates that is missing, or expires within `days`."""
-    pki, now = host.ca.kubeadm, host_time(host)
+    pki, now = host.ca.kubeadm, host.machine.time
     if pki is None:
         return []
     problems = []
@@ -391,3 +380,56 @@ def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
             remedy = replacement_advice() if end < now else f"Renew it:\nkubeadm certs renew {name}"
             problems.append(Problem(code, host.name, summary, remedy))
     return problems
+
+
+def find_signer(
+    hosts: Iterable[HostFacts], trusted: Sequence[x509.Certificate], truster: str
+) -> tuple[Signer | None, list[str]]:
+    """Return the first signer for one of the CAs that the host `truster` trusts, or else the faults of each key found."""
+    faults = []
+    for facts in hosts:
+        for found in _signers_or_faults(facts, trusted, truster):
+            if isinstance(found, Signer):
+                return found, []
+            faults.append(f"{facts.name}: {found}")
+    return None, faults
+
+
+def _signers_or_faults(facts: HostFacts, trusted: Sequence[x509.Certificate], truster: str) -> Iterator[Signer | str]:
+    # A CA that has a database must record what it signs, so its key is never used directly.
+    is_installers = facts.ca.has_key and not {ca.CONFIG, ca.DATABASE} <= set(facts.ca.missing)
+    if is_installers:
+        if faults := facts.ca.faults(facts.machine.time):
+            yield from faults
+        elif (own := facts.ca.own) is not None and own in trusted:
+            yield Signer(facts.name, own)
+        else:
+            yield f"This CA is not the one that {truster} trusts."
+    for key in facts.ca.keys:
+        if not (is_installers and key.path == ca.KEY):
+            yield _plain_signer(facts, key, trusted, truster)
+
+
+def _plain_signer(facts: HostFacts, key: CaKey, trusted: Sequence[x509.Certificate], truster: str) -> Signer | str:
+    if not facts.ca.has_openssl:
+        return "The openssl command is not installed."
+    if not key.public:
+        return f"{key.path} has a passphrase or is damaged."
+    own = [one for one in trusted if public_pem(one).split() == key.public.split()]
+    if not own:
+        return f"The CA that {truster} trusts is not the certificate of {key.path}."
+    if any((file := facts.certificates.file(pair.key)) and file.path == key.path for pair in PAIRS.values()):
+        return f"{key.path} is the key of a member's self-signed certificate."
+    if valid := next((one for one in own if is_valid(one, facts.machine.time)), None):
+        return Signer(facts.name, valid, key.path)
+    return f"The CA is valid from {own[0].not_valid_before_utc:%Y-%m-%d} to {own[0].not_valid_after_utc:%Y-%m-%d}."
+
+
+def explain_no_signer(faults: Sequence[str], directory: str = ca.FOLDER) -> tuple[str, str]:
+    """Return why no host can sign, and the remedy."""
+    if faults:
+        return "\n".join(["The CA cannot sign.", *faults]), "Repair the CA."
+    return (
+        f"No reachable host has the CA's key, {directory}/ca.key.",
+        f"Bring the CA's host back, or restore {directory} from a backup to a reachable host, with its owners and modes.",
+    )

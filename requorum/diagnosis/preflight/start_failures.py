@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import datetime, timezone
 
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
@@ -118,7 +117,7 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
-    now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
+    now = facts.machine.time
     return facts.certificates.problems(
         facts.conf, now, but=facts.move.certificates if facts.move else (), host=facts.name
     )

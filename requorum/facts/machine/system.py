@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass, field, replace
+from datetime import datetime, timezone
 
 from requorum.facts.deployment.image_files import IMAGE_FILES
 from requorum.facts.deployment.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
@@ -364,6 +365,11 @@ class Machine:
     provisions: Provisions = field(default_factory=Provisions)
     asked_at: float = field(default=0.0, compare=False)
     """When the control node asked for `clock`, by its own clock; 0 if that is unknown."""
+
+    @property
+    def time(self) -> datetime:
+        """The time of the survey by the host's own clock."""
+        return datetime.fromtimestamp(self.clock, timezone.utc)
 
     def seconds_ahead_of(self, other: Machine) -> float:
         """Return how far this host's clock is ahead of another's, which may have been read earlier or later."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from requorum.diagnosis.preflight.certificates import REPAIR
+from requorum.diagnosis.preflight.certificates import CertificateOrder, Renewal, begun_kinds, configured_kinds
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
@@ -20,8 +20,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificates import PAIRS
 from requorum.problems import Problem
 from requorum.procedures.base import Item
-from requorum.procedures.certificates import rules as renewal
-from requorum.procedures.certificates.signers import host_time
+from requorum.procedures.certificates import rules
 from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
 
@@ -32,7 +31,7 @@ _FAULTY_PEER = "faulty peer certificate"
 class CertificateRepair(Repair):
     """Issues the certificates. The steps that start members, or those of a recovery, do the rest."""
 
-    name = REPAIR
+    name = "certificates"
     title = "Replace expired or wrong certificates"
     steps_file = "test_wrong_certificates.py"
     no_return = "a member's first response with its new certificates"
@@ -52,8 +51,8 @@ class CertificateRepair(Repair):
         return [
             name
             for name, facts in reached.items()
-            if (facts.has_data or may_join(self.run.inventory, name)) and not renewal.begun_kinds(facts)
-            if renewal.find_faults(facts, reached) and not renewal.check_can_sign(facts, reached)
+            if (facts.has_data or may_join(self.run.inventory, name)) and not begun_kinds(facts)
+            if rules.find_faults(facts, reached) and not rules.check_can_sign(facts, reached)
         ]
 
     def details(self) -> Mapping[str, str]:
@@ -62,13 +61,13 @@ class CertificateRepair(Repair):
         return {
             name: _FAULTY_PEER
             for name, facts in reached.items()
-            if any(fault.kind == "peer" for fault in renewal.find_faults(facts, reached))
+            if any(fault.kind == "peer" for fault in rules.find_faults(facts, reached))
         }
 
     def renewed(self) -> dict[str, tuple[str, ...]]:
         """Return the kinds of certificates that will be correct after this run, by host."""
         work, reached = self._pending(), self.run.reached
-        return {name: tuple(renewal.configured_kinds(f)) for name, f in reached.items() if work and name in work.hosts}
+        return {name: tuple(configured_kinds(f)) for name, f in reached.items() if work and name in work.hosts}
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the repair, and let the run wait for members that may have a quorum."""
@@ -119,27 +118,36 @@ class CertificateRepair(Repair):
         )
 
     def conclude(self, found: Diagnosis) -> Diagnosis:
-        """If certificates are a reason to refuse, also say why they cannot be issued again."""
+        """Add the orders. If certificates are a reason to refuse, also say why they cannot be issued again."""
+        if any(work.name == self.name for work in found.repairs):
+            found = found.with_plan(Renewal(self._orders(found)))
         found, reached = super().conclude(found), self.run.reached
         blamed = [one.host for one in found.problems if one.code in (*self.corrects, _WRITING) and one.host in reached]
-        return found.refused(problem for name in blamed for problem in renewal.check_can_sign(reached[name], reached))
+        return found.refused(problem for name in blamed for problem in rules.check_can_sign(reached[name], reached))
+
+    def _orders(self, found: Diagnosis) -> tuple[CertificateOrder, ...]:
+        run = self.run
+        if found.survivor not in run.reached:
+            return ()
+        orders = rules.add_renewals(run.orders(), run.reached, self.work.hosts, run.client_names)
+        return tuple(orders[name] for name in dict.fromkeys((*run.certified_hosts, *orders)) if name in orders)
 
     def obstacles(self, found: Diagnosis) -> Iterator[Problem]:
         """Yield why the certificates cannot be issued, and what would still be wrong with them."""
-        reached = self.run.reached
-        yield from (problem for order in self.run.orders() if order.is_renewal for problem in order.problems)
+        reached, orders = self.run.reached, found.plan(Renewal).orders
+        yield from (problem for order in orders if order.is_renewal for problem in order.problems)
         for facts in (reached[name] for name in self.work.hosts):
-            kinds = renewal.kinds_to_replace(facts, reached).union(facts.move.certificates if facts.move else ())
-            kinds.update(kind for order in self.run.orders() if order.host == facts.name for kind in order.kinds)
+            kinds = rules.kinds_to_replace(facts, reached).union(facts.move.certificates if facts.move else ())
+            kinds.update(kind for order in orders if order.host == facts.name for kind in order.kinds)
             yield from facts.certificates.problems(
-                facts.conf, host_time(facts), but=kinds & set(PAIRS), host=facts.name
+                facts.conf, facts.machine.time, but=kinds & set(PAIRS), host=facts.name
             )
 
     def findings(self) -> Iterator[Problem]:
         """Yield each faulty certificate."""
         reached = self.run.reached
         for name in (name for name in self.work.hosts if name in reached):
-            yield from (Problem(one.code, name, one.summary) for one in renewal.find_faults(reached[name], reached))
+            yield from (Problem(one.code, name, one.summary) for one in rules.find_faults(reached[name], reached))
 
     def describe(self) -> str:
         """Return what happens on each host."""
@@ -152,7 +160,7 @@ class CertificateRepair(Repair):
         for name in dict.fromkeys(fault.host for fault in faults):
             yield "Fault", f"{name}. {' '.join(fault.summary for fault in faults if fault.host == name)}"
         running = unresponsive_members(self.run.current_diagnosis, self.run.reached)
-        restarted = [name for name in running if renewal.needs_restart(self.run.reached[name])]
+        restarted = [name for name in running if rules.needs_restart(self.run.reached[name])]
         left = [name for name in running if name not in restarted]
         yield from about(left, "Running", "etcd will read the new certificates without a restart.")
         if restarted:
@@ -176,7 +184,7 @@ class CertificateRepair(Repair):
         """Return the running members that use a faulty peer certificate until they restart."""
         reached, faulty = self.run.reached, {*dict(self.work.details), *self.details()}
         running = unresponsive_members(self.run.current_diagnosis, reached)
-        return {name for name in running if name in faulty and renewal.needs_restart(reached[name])}
+        return {name for name in running if name in faulty and rules.needs_restart(reached[name])}
 
     def can_start_others_first(self) -> bool:
         """Return whether the stopped members can start before the restarts, in order to keep a quorum.
@@ -212,7 +220,7 @@ class CertificateRepair(Repair):
         """Return whether a member serves, or has served, with new certificates. The old ones would take it down again."""
         reached = self.run.reached
         return any(
-            (facts.api.is_healthy or not facts.issuing.there) and not renewal.kinds_to_replace(facts, reached)
+            (facts.api.is_healthy or not facts.issuing.there) and not rules.kinds_to_replace(facts, reached)
             for name, facts in reached.items()
             if name in self.work.hosts
         )
@@ -220,5 +228,5 @@ class CertificateRepair(Repair):
 
 def unresponsive_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the members that are running, and are expected to respond once they have their new certificates."""
-    hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
+    hosts = [name for work in found.repairs if work.name == CertificateRepair.name for name in work.hosts]
     return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]

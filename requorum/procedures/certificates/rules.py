@@ -7,24 +7,35 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from requorum.diagnosis.preflight.certificates import (
+    LOOPBACK,
+    CertificateOrder,
+    Signer,
+    begun_kinds,
+    check_order,
+    configured_kinds,
+    explain_no_signer,
+    find_cluster_signer,
+    find_signer,
+    new_order,
+    no_signer_problem,
+    paths_of,
+    san_entries,
+)
 from requorum.etcd.versions import capabilities
-from requorum.facts.host import HostFacts
+from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import ca
 from requorum.facts.pki.ca import certificates_of, public_pem
 from requorum.facts.pki.certificates import PAIRS, RENEWAL, matches_name, missing_usages, names_in, trusted_by
 from requorum.facts.pki.kubeadm_pki import CLIENTS
 from requorum.problems import Problem
-from requorum.procedures.certificates.signers import Signer, explain_no_signer, find_signer, host_time
-
-LOOPBACK = ("localhost", "127.0.0.1", "::1")
-"""kubeadm adds these to the server and peer certificates. The API server connects to 127.0.0.1."""
 
 _SAFE_COMMON_NAME = re.compile(r"[A-Za-z0-9*][A-Za-z0-9 .:@*_-]{0,63}")
 
@@ -36,30 +47,6 @@ class Fault:
     kind: str
     code: str
     summary: str
-
-
-def configured_kinds(host: HostFacts) -> list[str]:
-    """Return those of `server` and `peer` that are in use, and whose certificate, key and CA bundle are all set."""
-    file = host.certificates.file
-    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
-
-
-def begun_kinds(host: HostFacts) -> set[str]:
-    """Return the kinds that an interrupted run has requested and not installed."""
-    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
-
-
-def paths_of(host: HostFacts, kind: str) -> tuple[str, str, str]:
-    """Return the paths of a certificate, its key and its CA bundle. One that is not set is empty."""
-
-    def path(setting: str) -> str:
-        file = host.certificates.file(setting)
-        return file.path if file else ""
-
-    if host.ca.kubeadm and kind in CLIENTS:
-        stem = host.ca.kubeadm.stem(kind)
-        return f"{stem}.crt", f"{stem}.key", path(PAIRS["server"].ca)
-    return path(PAIRS[kind].cert), path(PAIRS[kind].key), path(PAIRS[kind].ca)
 
 
 def kinds_sharing_files(host: HostFacts, kind: str) -> set[str]:
@@ -119,7 +106,7 @@ def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Ite
         # If every server certificate is from another CA, that is by design, and clients may trust only that CA.
         if kind != "server" or not _issuers(host, "peer") or any(_issuers(one, kind) for one in reached.values()):
             yield "certificate-untrusted", f"{path} is not signed by a CA in {ca_path}."
-    elif leaf.not_valid_after_utc < host_time(host):
+    elif leaf.not_valid_after_utc < host.machine.time:
         yield "certificate-expired", f"{path} expired on {leaf.not_valid_after_utc:%Y-%m-%d}."
     elif names := _missing_names(host, kind, leaf):
         yield "certificate-name-missing", f"{path} is not valid for {', '.join(names)}."
@@ -131,6 +118,38 @@ def kinds_to_replace(host: HostFacts, reached: Mapping[str, HostFacts]) -> set[s
     """Return the kinds that are faulty, or whose replacement was interrupted."""
     kinds = {fault.kind for fault in find_faults(host, reached)} | begun_kinds(host)
     return {other for kind in kinds for other in kinds_sharing_files(host, kind)}
+
+
+def add_renewals(
+    orders: Iterable[CertificateOrder],
+    reached: Mapping[str, HostFacts],
+    renewed: Iterable[str],
+    called: Mapping[str, Collection[str]],
+) -> dict[str, CertificateOrder]:
+    """Return the orders by host, extended by the expired or wrong certificates of the hosts in `renewed`."""
+    found = {order.host: order for order in orders}
+    for name in renewed:
+        if name in reached and (kinds := kinds_to_replace(reached[name], reached)):
+            kinds.update(found[name].kinds if name in found else ())
+            found[name] = _renewal_order(reached, reached[name], kinds, called.get(name, ()))
+    return found
+
+
+def _renewal_order(
+    reached: Mapping[str, HostFacts], host: HostFacts, needed: Collection[str], client_names: Collection[str]
+) -> CertificateOrder:
+    kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
+    signers, faults = find_signers(host, kinds, reached)
+    order, subjects = new_order(host, kinds, signers, client_names), []
+    for kind in kinds:
+        common_name, kept = subject_to_keep(host, kind, reached)
+        # Local clients may use any address on which etcd listens.
+        listened = {urlsplit(url).hostname or "" for url in host.conf.get("listen-client-urls").split(",")}
+        names = san_entries(host, {*client_names, *kept, *(listened & set(LOOPBACK))}) if kind in PAIRS else ()
+        subjects.append((kind, common_name or order.subject(kind)[0], names))
+    order = replace(order, subjects=tuple(subjects))
+    problems = [] if signers else check_can_sign(host, reached) or [no_signer_problem(host, kinds, faults)]
+    return replace(order, problems=(*problems, *check_order(order, reached)))
 
 
 def find_signers(
@@ -202,3 +221,29 @@ def needs_restart(host: HostFacts) -> bool:
     pinned = (*host.unit.volumes, *host.conf.credentials, *(launch.volumes if launch else ()))
     paths = {path for kind in configured_kinds(host) for path in paths_of(host, kind)[:2]}
     return any(source in paths for source, _ in pinned) or (can.supported and not can.rereads_certificates)
+
+
+def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survivor: str) -> list[str]:
+    """Return a warning if the cluster's CA is lost, unreachable or unusable.
+
+    If no host has the CA directory, the cluster's CA is managed elsewhere, and there is no warning.
+    A cluster without TLS needs no CA.
+    """
+    reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
+    survivor_facts = reached.get(survivor)
+    if survivor_facts is None or not any(facts.ca.there for facts in reached.values()):
+        return []
+    if all(url.startswith("http:") for url in (*survivor_facts.conf.peer_urls, *survivor_facts.conf.client_urls)):
+        return []
+    signer, faults = find_cluster_signer(reached, survivor_facts)
+    if signer:
+        return []
+    reason, remedy = explain_no_signer(faults)
+    unreachable = [name for name in survey if name not in reached]
+    if unreachable and not faults:
+        reason += f" It may be on an unreachable host: {', '.join(unreachable)}."
+    consequence = (
+        "Until that is fixed, new hosts cannot get certificates. "
+        "Do not scale up with the cluster's installer: it would silently create a new CA that no member trusts."
+    )
+    return [f"{reason}\n{consequence}\n{remedy}"]

@@ -39,7 +39,6 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
 from requorum.facts.state.api import Member
 from requorum.problems import Problem
-from requorum.procedures.certificates.signers import host_time
 from requorum.rescued import AUTH_UNKNOWN
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
@@ -100,7 +99,7 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> Decision:
         replayed=snapshot.replayed,
     )
     # Certificates are issued after the pattern of this host's, so it should have some.
-    coordinator = min(chosen, key=lambda f: bool(f.certificates.problems(f.conf, host_time(f)))).name
+    coordinator = min(chosen, key=lambda f: bool(f.certificates.problems(f.conf, f.machine.time))).name
     proof = (
         *(() if snapshot.replayed else (f"The snapshot {snapshot.label} is at revision {snapshot.revision}.",)),
         *(f"{name}: {_describe_host(facts)}" for name, facts in hosts.survey.items()),

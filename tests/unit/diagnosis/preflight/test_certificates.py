@@ -15,7 +15,6 @@ from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     ca_hosts,
     certificate_orders,
-    describe_missing_ca,
 )
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
@@ -24,6 +23,7 @@ from requorum.facts.pki import ca
 from requorum.facts.pki.ca import Ca
 from requorum.facts.pki.certificate_requests import CertificateRequests
 from requorum.procedures.certificates.fixture import Authority
+from requorum.procedures.certificates.rules import describe_missing_ca
 from tests.unit.builders import (
     conf,
     emptied,

@@ -19,13 +19,14 @@ from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     certificate_orders,
     check_client_certificates,
+    host_time,
 )
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import preamble
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca, certificate_requests, certificates
 from requorum.procedures.certificates.changes import SIGNED, signed_path
-from requorum.procedures.certificates.signers import host_time
+from requorum.procedures.certificates.rules import add_renewals
 from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
 from tests.unit.ca_folder import ME, RelocatedShell
 
@@ -90,9 +91,9 @@ def joiner(tmp_path: Path) -> Node:
 
 
 def orders(signer: HostFacts, joiner: HostFacts, *renewed: str) -> list[CertificateOrder]:
-    return certificate_orders(
-        inventory(), {f.name: f for f in (signer, joiner)}, signer.name, [joiner.name], {}, renewed
-    )
+    reached = {f.name: f for f in (signer, joiner)}
+    usual = certificate_orders(inventory(), reached, signer.name, [joiner.name], {})
+    return list(add_renewals(usual, reached, renewed, {}).values())
 
 
 def issue(signer: Node, joiner: Node, *renewed: str) -> CertificateOrder:
