@@ -8,7 +8,7 @@ from enum import Enum
 from functools import cached_property
 
 from requorum.diagnosis.bump import BumpPlan
-from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database
+from requorum.diagnosis.preflight.capacity import has_alarm, has_large_database, is_out_of_space
 from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
@@ -21,7 +21,6 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.inventory import Inventory
 from requorum.operations.membership import has_learners
-from requorum.procedures.quota.rules import is_out_of_space
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 CONTROL_NODE = "bastion"

@@ -9,11 +9,10 @@ from pathlib import Path
 
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import read_local
-from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA
+from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA, has_room, suggest_quota
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.detach import plan_emptying
-from requorum.procedures.quota.rules import has_room, suggest_quota
 from requorum.salvage.local_etcd import edit_file
 
 

@@ -1,7 +1,7 @@
 """Check alarms, quotas and disk space, so that the recovered cluster will accept writes.
 
 When any member reaches its quota, etcd raises the NOSPACE alarm, and all members refuse writes until it is cleared,
-even after a restart. `procedures.space` repairs that. The manual advice here is for a copy of the runbook that lacks
+even after a restart. `procedures.quota` repairs that. The manual advice here is for a copy of the runbook that lacks
 the steps of that repair.
 """
 
@@ -30,6 +30,9 @@ LOAD_BYTES_PER_SECOND = 5_000_000
 """The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
 DEFAULT_QUOTA = 2 << 30
 _LARGEST_ADVISED_QUOTA = 8 << 30
+_ROOM = 256 << 20
+"""With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
+_SMALLEST_SUGGESTION = 64 << 20
 _UNLIMITED = 1 << 63
 """A negative quota disables the limit."""
 _QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?(-?\d+)")
@@ -247,6 +250,22 @@ def running_quota(facts: HostFacts) -> int | None:
     """Return the quota that etcd was started with; None if it is stopped, or its process does not show its settings."""
     shown = [one for one in facts.processes if one.setting(QUOTA) or one.data_dir]
     return _parse_quota(shown[0].setting(QUOTA)) if len(shown) == 1 else None
+
+
+def is_out_of_space(facts: HostFacts) -> bool:
+    """Return whether a member has the NOSPACE alarm, or will raise it at the next write."""
+    quota = running_quota(facts) if facts.api.is_healthy else configured_quota(facts)
+    return has_alarm(facts, NOSPACE) or (quota is not None and database_bytes(facts) >= quota)
+
+
+def has_room(size: int, quota: int) -> bool:
+    """Return whether a database of this size leaves enough of its quota for new writes."""
+    return size <= quota - min(_ROOM, quota // 4)
+
+
+def suggest_quota(size: int) -> int:
+    """Return the next power of two that leaves room for half as much data again."""
+    return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
 
 
 def _parse_quota(text: str) -> int:

@@ -11,7 +11,15 @@ from dataclasses import replace
 from requorum.audit.text import size as readable
 from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
-from requorum.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, has_quota_flag, running_quota
+from requorum.diagnosis.preflight.capacity import (
+    QUOTA,
+    configured_quota,
+    database_bytes,
+    has_quota_flag,
+    has_room,
+    is_out_of_space,
+    running_quota,
+)
 from requorum.diagnosis.preflight.start_failures import start_obstacles
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.members import may_join
@@ -22,8 +30,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.problems import Problem
-from requorum.procedures.quota import operations
-from requorum.procedures.quota import rules as space
+from requorum.procedures.quota import operations, rules
 from requorum.procedures.quota.facts import measure_usage, read_compact_revision
 from requorum.procedures.repair import Repair
 from requorum.remote import RemoteError
@@ -46,7 +53,7 @@ class FreeSpace(Repair):
 
     def find(self) -> Collection[str]:
         """Return every member if one is out of space, because the alarm stops them all."""
-        is_full = any(map(space.is_out_of_space, self.run.reached.values()))
+        is_full = any(map(is_out_of_space, self.run.reached.values()))
         return [facts.name for facts in _possible_members(self.run)] if is_full else ()
 
     def findings(self) -> Iterator[Problem]:
@@ -58,8 +65,8 @@ class FreeSpace(Repair):
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
         """Add the repair, unless only data that is going to be replaced is out of space."""
-        kept = space.kept_members(found, self.run.reached)
-        is_needless = kept and not any(map(space.is_out_of_space, kept)) and not self._recorded()
+        kept = rules.kept_members(found, self.run.reached)
+        is_needless = kept and not any(map(is_out_of_space, kept)) and not self._recorded()
         return found if is_needless else super().diagnose(found)
 
     def details(self) -> Mapping[str, str]:
@@ -102,11 +109,11 @@ class FreeSpace(Repair):
             except (DataError, OSError, RemoteError, ValueError) as error:
                 found = replace(found, proof=(*found.proof, f"The live data could not be measured: {error}"))
             else:
-                found, size = found.refused(space.check_live_data_fits(usage, tightest, quota)), usage.size
+                found, size = found.refused(rules.check_live_data_fits(usage, tightest, quota)), usage.size
         return found.refused(
             problem
             for name in self.members
-            for problem in space.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
+            for problem in rules.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
         )
 
     def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
@@ -126,9 +133,9 @@ class FreeSpace(Repair):
         found = roles.diagnosis
         if found is None or cls.name not in (repairs := {work.name for work in found.repairs}):
             return []
-        kept = space.kept_members(found, roles.reached)
-        has_room = all(space.has_room(database_bytes(facts), space.effective_quota(facts)) for facts in kept)
-        is_full = any(map(space.is_out_of_space, kept)) or (REPLACE in repairs and not has_room)
+        kept = rules.kept_members(found, roles.reached)
+        fits = all(has_room(database_bytes(facts), rules.effective_quota(facts)) for facts in kept)
+        is_full = any(map(is_out_of_space, kept)) or (REPLACE in repairs and not fits)
         return [facts.name for facts in kept] if is_full else []
 
     @property
@@ -138,7 +145,7 @@ class FreeSpace(Repair):
 
     def check_below_quota(self, current: HostFacts) -> list[Problem]:
         """Return a problem if this member would raise the alarm again. Its status and settings must be current."""
-        return space.check_file_fits(database_bytes(current), current, space.effective_quota(current))
+        return rules.check_file_fits(database_bytes(current), current, rules.effective_quota(current))
 
 
 class RaiseQuota(Repair):
@@ -163,12 +170,12 @@ class RaiseQuota(Repair):
 
         A process does not show what it has read from a YAML file. Under the alarm, that may be an older value.
         """
-        is_in_doubt = facts.api.is_healthy and running_quota(facts) is None and space.is_out_of_space(facts)
+        is_in_doubt = facts.api.is_healthy and running_quota(facts) is None and is_out_of_space(facts)
         return is_in_doubt or not self.is_in_effect(facts)
 
     def is_in_effect(self, facts: HostFacts) -> bool:
         """Return whether a host has the quota in its settings and, as far as that can be seen, in its running member."""
-        return space.effective_quota(facts) >= self.quota
+        return rules.effective_quota(facts) >= self.quota
 
     def details(self) -> Mapping[str, str]:
         """Return the original quotas and the new one."""
@@ -191,8 +198,8 @@ class RaiseQuota(Repair):
         It needs room under that quota, because a learner is verified with a write before it is promoted.
         """
         quota = running_quota(current)
-        has_room = quota is not None and space.has_room(database_bytes(current), space.effective_quota(current))
-        return has_room and self.is_better_after_joins(self.run)
+        fits = quota is not None and has_room(database_bytes(current), rules.effective_quota(current))
+        return fits and self.is_better_after_joins(self.run)
 
     def describe(self) -> str:
         """Name the quota, and say whether a restart interrupts the cluster."""
@@ -253,12 +260,12 @@ def _numbers(repair: Repair, prefix: str) -> dict[str, int]:
 def _smallest_quota(run: Run) -> tuple[HostFacts, int]:
     """Return the final member with the smallest quota, and the quota that it has once this run has finished."""
     members = (run.reached[name] for name in run.hosts(Role.FINAL_MEMBERS) if name in run.reached)
-    tightest = min(members, key=space.effective_quota)
-    return tightest, max(space.effective_quota(tightest), RaiseQuota(run).quota)
+    tightest = min(members, key=rules.effective_quota)
+    return tightest, max(rules.effective_quota(tightest), RaiseQuota(run).quota)
 
 
 def _check_unshrunk_database(run: Run) -> list[Problem]:
     source = run.reached.get(run.current_diagnosis.survivor)
     if source is None or FreeSpace(run).members:
         return []
-    return space.check_file_fits(database_bytes(source), *_smallest_quota(run))
+    return rules.check_file_fits(database_bytes(source), *_smallest_quota(run))

@@ -6,23 +6,19 @@ from collections.abc import Mapping
 
 from requorum.audit.text import size as readable
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import NOSPACE, configured_quota, database_bytes, has_alarm, running_quota
+from requorum.diagnosis.preflight.capacity import (
+    configured_quota,
+    database_bytes,
+    has_room,
+    running_quota,
+    suggest_quota,
+)
 from requorum.diagnosis.preflight.requirements import Use, check_space
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines, rerun_with
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
-
-_ROOM = 256 << 20
-"""With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
-_SMALLEST_SUGGESTION = 64 << 20
-
-
-def is_out_of_space(facts: HostFacts) -> bool:
-    """Return whether a member has the NOSPACE alarm, or will raise it at the next write."""
-    quota = running_quota(facts) if facts.api.is_healthy else configured_quota(facts)
-    return has_alarm(facts, NOSPACE) or (quota is not None and database_bytes(facts) >= quota)
 
 
 def effective_quota(facts: HostFacts) -> int:
@@ -44,11 +40,6 @@ def kept_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[Hos
         return facts.name in found.members or can_start
 
     return [facts for name, facts in reached.items() if name not in found.others and is_kept(facts)]
-
-
-def has_room(size: int, quota: int) -> bool:
-    """Return whether a database of this size leaves enough of its quota for new writes."""
-    return size <= quota - min(_ROOM, quota // 4)
 
 
 def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Problem]:
@@ -80,11 +71,6 @@ def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
     summary = f"The database has {readable(size)}, and the quota is {readable(quota)}. The cluster would refuse writes."
     remedy, decision = _ask_for_quota(size)
     return [Problem("quota-too-small", facts.name, summary, remedy, decision)] if size >= quota else []
-
-
-def suggest_quota(size: int) -> int:
-    """Return the next power of two that leaves room for half as much data again."""
-    return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
 
 
 def _ask_for_quota(size: int) -> tuple[str, Decisions]:

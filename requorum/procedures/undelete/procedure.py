@@ -22,7 +22,7 @@ from requorum.changes.base import Change
 from requorum.changes.executor import Executor
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
+from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm, is_out_of_space
 from requorum.diagnosis.preflight.hosts import check_can_back_up
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.backups.fetch import check_fetch_space
@@ -158,7 +158,7 @@ class Undelete(Procedure):
             return "No member responds with a quorum."
         if self.run.own_markers:
             return f"Recovery {self.run.recovery} is unfinished."
-        if any(space.is_out_of_space(facts) or has_alarm(facts, CORRUPT) for facts in serving.values()):
+        if any(is_out_of_space(facts) or has_alarm(facts, CORRUPT) for facts in serving.values()):
             return "etcd refuses writes, because of an alarm or a full quota."
         is_split = serving.keys() & {*found.others, *found.other_cluster}
         if is_split or serving.keys().isdisjoint(found.members) or found.verdict in (Verdict.UNPROVEN, Verdict.LOST):

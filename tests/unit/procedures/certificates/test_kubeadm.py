@@ -19,7 +19,6 @@ from requorum.diagnosis.preflight.certificates import (
     CertificateOrder,
     certificate_orders,
     check_client_certificates,
-    host_time,
 )
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import preamble
@@ -113,7 +112,7 @@ def test_a_node_without_any_file_gets_kubeadms_certificates(signer: Node, joiner
     ca_files = sorted(signer.path(f"{PKI}/etcd").iterdir())
     issue(signer, joiner)
     after = joiner.facts
-    assert after.certificates.problems(after.conf, host_time(after)) == check_client_certificates(after, 30) == []
+    assert after.certificates.problems(after.conf, after.machine.time) == check_client_certificates(after, 30) == []
     assert orders(signer.facts, after) == []
     client, both = [ExtendedKeyUsageOID.CLIENT_AUTH], [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     names = {"m2", "localhost", "10.0.0.12", "127.0.0.1", "::1"}
@@ -165,7 +164,7 @@ def test_a_shared_certificate_is_replaced_with_its_names_and_mode(
     (folder / "peer.key").chmod(0o640)
     issue(signer, signer, name(0))
     after, leaf = signer.facts, signer.leaf("etcd/peer")
-    assert after.certificates.problems(after.conf, host_time(after)) == []
+    assert after.certificates.problems(after.conf, after.machine.time) == []
     assert (leaf.subject.rfc4514_string(), "*.db.example.com" in certificates.names_in(leaf)) == ("CN=root", True)
     assert (folder / "peer.key").stat().st_mode & 0o777 == 0o640
 
