@@ -402,7 +402,6 @@ class SnapshotProvider(Protocol):
 
 
 def snapshot_change(facts: HostFacts, directory: str) -> Change:
-    """Return the change that saves a snapshot of this host's member in a directory."""
     provider = _provider(facts)
     return provider.save_snapshot(facts, directory) if provider else SaveSnapshot(facts.name, directory)
 

@@ -133,7 +133,6 @@ class Change(ABC):
         return ""
 
     def script(self) -> str:
-        """Return the complete bash script."""
         body = f"""#: the change: check, apply if needed, wait until it is in effect
 {CTL}
 holds() {{
@@ -178,7 +177,6 @@ class ClientChange(Change):
     """A change that can also be applied to a client-only host, because it concerns a client of etcd or a plain file."""
 
     def after(self, facts: Facts) -> Facts:
-        """Return the facts of an etcd host or a client-only host after the change."""
         return facts
 
 

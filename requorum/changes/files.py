@@ -210,7 +210,6 @@ def _differences(old: bytes, new: bytes) -> list[tuple[int, int, bytes]]:
 
 
 def _common_prefix_length(one: bytes, other: bytes) -> int:
-    """Return the number of leading bytes that are equal."""
     shorter = min(len(one), len(other))
     return next((at for at in range(shorter) if one[at] != other[at]), shorter)
 

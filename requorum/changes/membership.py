@@ -173,8 +173,6 @@ class DisarmCorrupt(Change):
 
 @dataclass(frozen=True)
 class UpdatePeerUrls(MemberChange):
-    """Set a member's peer URLs in the member list."""
-
     id: int
 
     def describe(self) -> str:

@@ -327,7 +327,6 @@ left=$(ls -d {ENVIRONMENT} {runtime.force} {runtime.guard} {runtime.fence} 2>/de
 
     @property
     def seconds(self) -> float:
-        """The longest wait."""
         return self.patience * self.periods
 
     def after(self, facts: HostFacts) -> HostFacts:

@@ -172,7 +172,6 @@ class Roles:
 
     inventory: Inventory
     diagnosis: Diagnosis
-    rollback_plan: RollbackPlan
     reached: Mapping[str, HostFacts]
     """The reachable etcd hosts."""
     all_reached: Mapping[str, AnyFacts]
@@ -188,6 +187,10 @@ class Roles:
         if chosen is None:
             raise ValueError(f"expected a role ({', '.join(Role)}), found {role!r}")
         return tuple(name for name in (CONTROL_NODE, *self.inventory.all_names) if name in chosen)
+
+    @property
+    def rollback_plan(self) -> RollbackPlan:
+        return self.diagnosis.plan(RollbackPlan)
 
     @cached_property
     def _by_role(self) -> dict[str, set[str]]:

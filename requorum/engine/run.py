@@ -478,14 +478,8 @@ class Run:
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
         roles = self._roles  # Every step asks, so they are kept for as long as what they follow from is the same.
-        basis = (self.inventory, self.current_diagnosis, self.rollback_plan, self.reached, self.all_reached)
-        if roles is None or basis != (
-            roles.inventory,
-            roles.diagnosis,
-            roles.rollback_plan,
-            roles.reached,
-            roles.all_reached,
-        ):
+        basis = (self.inventory, self.current_diagnosis, self.reached, self.all_reached)
+        if roles is None or basis != (roles.inventory, roles.diagnosis, roles.reached, roles.all_reached):
             roles = self._roles = Roles(*basis, self.orders(), self.approved_steps)
         return roles.hosts(role)
 

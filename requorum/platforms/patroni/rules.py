@@ -56,7 +56,6 @@ def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
 
 
 def list_tasks(clusters: Sequence[PatroniCluster], decisions: Decisions) -> list[str]:
-    """Return what the operator has to do for Patroni after the recovery."""
     tasks = [
         f"Patroni's cluster {one.label} is paused, and its settings may be outdated. "
         "Check them with `patronictl show-config` before you run `patronictl resume`."

@@ -1,4 +1,4 @@
-"""The abort: return the hosts to the state in their markers, if the point of no return has not passed."""
+"""The abort as a procedure: what it plans, what the operator confirms, and how it ends."""
 
 from __future__ import annotations
 
@@ -21,7 +21,6 @@ class AbortProcedure(Procedure):
         self._undone = undone
 
     def conclude(self, found: Diagnosis) -> Diagnosis:
-        """Plan the rollback."""
         if not self.applies():
             return found
         run = self.run
@@ -29,7 +28,6 @@ class AbortProcedure(Procedure):
         return found.with_plan(plan_rollback(run.inventory, survey, run.client_hosts))
 
     def applies(self) -> bool:
-        """Return whether the operator has asked for an abort."""
         return self.run.mode == "abort"
 
     def consequences(self) -> Iterable[Item]:
@@ -37,7 +35,6 @@ class AbortProcedure(Procedure):
         return ()
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        """Yield the state in which the cluster will be."""
         if self.run.inventory.steps:
             yield "Unchanged", "What site steps changed during the recovery will not be undone."
         _, state = self._undone.describe_for_abort()
@@ -45,16 +42,13 @@ class AbortProcedure(Procedure):
 
     @property
     def terms(self) -> Terms:
-        """The terms of the procedure that is rolled back."""
         return self._undone.terms.rolled_back()
 
     def heading(self) -> str:
-        """Refer to the listing."""
         cluster = self.run.inventory.cluster
         return f"This run will roll back that {self.terms.noun} of cluster {cluster}, as listed above."
 
     def listing(self) -> Iterator[Item]:
-        """Yield which recovery was found, and what would be done on each host."""
         plan = self.run.rollback_plan
         if plan.hosts:
             subject, _ = self._undone.describe_for_abort()
@@ -66,12 +60,10 @@ class AbortProcedure(Procedure):
         yield "abort", "\n".join((heading, *(() if plan.problems else plan.actions)))
 
     def exceptions(self) -> Iterable[Item]:
-        """Return what the rollback leaves."""
         return [("Unchanged", line) for line in self.run.rollback_plan.left]
 
     @property
     def survivor(self) -> str:
-        """The survivor of the procedure that is rolled back."""
         return self._undone.survivor
 
     @property

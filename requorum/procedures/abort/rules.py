@@ -229,19 +229,14 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
             Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", finish_advice())
         ]
     if is_swapping(survivor):
-        summary = "The point of no return has passed. The data is being replaced with a forced and bumped copy."
-        return [Problem("abort-too-late", marker.survivor, summary, finish_advice())]
+        return _too_late(marker.survivor, "The data is being replaced with a forced and bumped copy.")
     if survivor.forced_by_marker and len(marker.members) == 1:  # A forced start does not change such a member list.
-        summary = "The point of no return has passed. The forced start has begun, and etcd may have new writes."
-        return [Problem("abort-too-late", marker.survivor, summary, finish_advice())]
+        return _too_late(marker.survivor, "The forced start has begun, and etcd may have new writes.")
     reached = reached_hosts(survey)
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.
     if removers := ", ".join(removed_by(survivor, reached)):
-        summary = (
-            f"The point of no return has passed. {removers} has permanently removed the member on {marker.survivor}, "
-            "as a manual forced start does, and may have accepted writes since."
-        )
-        return [Problem("abort-too-late", "", summary, finish_advice())]
+        removal = f"{removers} has permanently removed the member on {marker.survivor}"
+        return _too_late("", f"{removal}, as a manual forced start does, and may have accepted writes since.")
     healthy = [facts for facts in reached if facts.api.is_healthy]
     return _check_member_list_unchanged(marker, survivor if survivor.api.is_healthy or not healthy else healthy[0])
 
@@ -251,11 +246,8 @@ def _check_restore_not_started(marker: Marker, restore: Restore, survey: Survey)
     reached = reached_hosts(survey)
     finished = [f.name for f in reached if f.restored_by and f.restored_by.recovery == marker.recovery]
     hosts = ", ".join(dict.fromkeys((*started_hosts(reached), *finished)))
-    summary = (
-        f"The point of no return has passed. The restored cluster was started on {hosts}, and may have new writes."
-    )
-    remedy = f"Finish the restore:\n{resume_command(restore)}"
-    return [Problem("abort-too-late", "", summary, remedy)] if hosts else []
+    reason = f"The restored cluster was started on {hosts}, and may have new writes."
+    return _too_late("", reason, f"Finish the restore:\n{resume_command(restore)}") if hosts else []
 
 
 def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Problem]:
@@ -284,12 +276,16 @@ def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Probl
     if not (removed or added):
         return []
     lines = [
-        f"The point of no return has passed. The member list on {facts.name} has changed since recovery "
-        f"{marker.recovery} began, and an abort cannot restore it.",
+        f"The member list on {facts.name} has changed since recovery {marker.recovery} began, "
+        "and an abort cannot restore it.",
         *(f"Removed: {line}" for line in removed),
         *(f"Added: {line}" for line in added),
     ]
-    return [Problem("abort-too-late", "", "\n".join(lines), finish_advice())]
+    return _too_late("", "\n".join(lines))
+
+
+def _too_late(host: str, reason: str, remedy: str = "") -> list[Problem]:
+    return [Problem("abort-too-late", host, f"The point of no return has passed. {reason}", remedy or finish_advice())]
 
 
 def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Survey) -> list[Problem]:

@@ -12,10 +12,10 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import read_db, read_record
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.bump import v2_data_command
+from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
 from requorum.facts.state.database import read_database
-from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote import Remote, RemoteError
 
 
 def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
@@ -46,10 +46,9 @@ def read_users(snapshot: Snapshot) -> AuthStore | None:
 def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
     """Return whether a member may have v2 keys or users; True if that is unknown."""
     try:
-        result = remote.run(harmless(v2_data_command(facts.conf.snap_dir, facts.conf.wal_dir)), seconds=300)
+        return has_v2_data(remote, facts)
     except RemoteError:
         return True
-    return result.stdout.strip() != "no"
 
 
 def has_record(remote: Remote, snap: str, snapshot: Snapshot, below: bytes) -> bool:
