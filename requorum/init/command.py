@@ -20,7 +20,7 @@ from requorum.init.render import describe, render
 from requorum.init.target import parse_target
 from requorum.inventory import InventoryProblem, Ssh
 from requorum.inventory.address import name_fault
-from requorum.inventory.deployment import service_name
+from requorum.inventory.schema import service_name
 from requorum.inventory.ssh_config import current_user
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.remote import SudoRefusedError, credentials

@@ -9,10 +9,8 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from requorum.init.ansible.config import read_defaults
-from requorum.init.ansible.login import Translator, is_true
-from requorum.init.ansible.program import load_source
-from requorum.init.ansible.source import Source
+from requorum.init.ansible.login import Translator, is_true, read_defaults
+from requorum.init.ansible.source import Source, load_source
 from requorum.init.ansible.variables import Resolver
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import InitError

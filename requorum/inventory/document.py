@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 import shlex
 import stat
@@ -11,10 +12,10 @@ from pathlib import Path
 import yaml
 
 from requorum import bundle
-from requorum.inventory import encoding, hints
+from requorum.inventory import hints
 from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.problem import InventoryError, InventoryProblem, invisible_advice, password_problem, quoted
-from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, YamlLimitError, check_limits
+from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, YamlLimitError, check_limits, without_tabs
 from requorum.parsing.utf8 import printable
 
 MAX_BYTES = 1 << 18
@@ -27,6 +28,18 @@ _ANSIBLE_TEXT = re.compile(r"^(\[[\w.-]+(:(children|vars))?\] *(#.*)?$|[^\s#]+ +
 """A section or a host of an Ansible inventory in INI format, or the top group of one in YAML."""
 _OWN_TEXT = re.compile(r"^cluster *:", re.MULTILINE | re.IGNORECASE)
 _EXAMPLE = f"run `requorum init`, or start from {bundle.shown('inventories/external.yaml')}"
+
+_PLACEHOLDER = "\ufffd"
+"""Stands for a character that YAML forbids. That is harmless in a comment, and an error anywhere else."""
+
+_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_FORBIDDEN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ud800-\udfff\ufffe\uffff]")
+_TABS_BEFORE_NOTHING = re.compile(r"^[ \t]+(?=#|$)", re.MULTILINE)
 
 
 def read(path: Path) -> bytes:
@@ -42,7 +55,7 @@ def read(path: Path) -> bytes:
             )
         if found.st_size > MAX_BYTES:
             with path.open("rb") as file:
-                _refuse_ansible_text(path, encoding.decode(file.read(MAX_BYTES)))
+                _refuse_ansible_text(path, _decode(file.read(MAX_BYTES)))
             expected = f"at most {MAX_BYTES} bytes and {MAX_HOSTS:,} hosts"
             raise _file_error(path, expected, f"{found.st_size} bytes", "is this the right file?")
         return path.read_bytes()
@@ -62,12 +75,12 @@ def read(path: Path) -> bytes:
 
 def compose(path: Path, data: bytes) -> yaml.Node:
     """Return the YAML document in `data`. Raises InventoryError unless exactly one document has content."""
-    original = encoding.decode(data)
+    original = _decode(data)
     if "\0" in original:
         line = original.count("\n", 0, original.index("\0")) + 1
         raise _file_error(path, "UTF-8 text", "binary data", "is this the right file?", line)
     try:
-        roots = _documents(path, encoding.for_yaml(original))
+        roots = _documents(path, _for_yaml(original))
     except InventoryError as error:
         _refuse_ansible_text(path, original)
         _refuse_forbidden(path, original, error.problems[0].line, before="#")
@@ -81,9 +94,9 @@ def compose(path: Path, data: bytes) -> yaml.Node:
         _refuse_ansible_text(path, original)
     elif _has_ansible_groups(roots[0]):
         raise _ansible_error(path)
-    if encoding.first_forbidden(original):
+    if _first_forbidden(original):
         for node in _scalars(roots[0]):
-            if encoding.PLACEHOLDER in node.value:
+            if _PLACEHOLDER in node.value:
                 for line in range(node.start_mark.line, node.end_mark.line + 1):
                     _refuse_forbidden(path, original, line + 1)
     return roots[0]
@@ -129,7 +142,7 @@ def _scalars(node: yaml.Node) -> list[yaml.Node]:
 def _refuse_forbidden(path: Path, text: str, line: int, before: str = "\n") -> None:
     """Raise InventoryError if a line has a character that YAML forbids, ahead of any `before`."""
     content = "".join(text.split("\n")[line - 1 : line]).partition(before)[0]
-    if fault := encoding.first_forbidden(content):
+    if fault := _first_forbidden(content):
         raise _file_error(path, "UTF-8 text", *fault, line) from None
 
 
@@ -231,3 +244,32 @@ def _is_slip(typed: str, name: str) -> bool:
 
 def _file_error(path: Path, expected: str, found: str, fix: str, line: int = 1) -> InventoryError:
     return InventoryError((InventoryProblem(path, line, _FILE_FIELD, expected, found, fix),))
+
+
+def _decode(data: bytes) -> str:
+    """Return the text with line feeds as line ends. A byte that is not UTF-8 becomes a lone surrogate."""
+    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), "")
+    if not encoding and re.match(rb"(?:[^\0]\0){4}|(?:\0[^\0]){4}", data):
+        encoding = "utf-16-le" if data[0] else "utf-16-be"
+    text = data.decode(encoding, "replace") if encoding else data.decode("utf-8", "surrogateescape")
+    # Joined files have a byte order mark at the start of each part. DOS editors end a file with Ctrl-Z.
+    return re.sub("(?m)^\ufeff+", "", re.sub(r"\r\n?", "\n", text)).removesuffix("\x1a")
+
+
+def _for_yaml(text: str) -> str:
+    """Return the text as the YAML parser needs it, with every character in its position.
+
+    No-break spaces, which come from web pages, and tabs that do not indent become spaces.
+    """
+    spaced = _TABS_BEFORE_NOTHING.sub(lambda found: " " * len(found[0]), text.replace("\xa0", " "))
+    return _FORBIDDEN.sub(_PLACEHOLDER, without_tabs(spaced) if "\t" in spaced else spaced)
+
+
+def _first_forbidden(line: str) -> tuple[str, str] | None:
+    """Return a description of the first character in a line that YAML forbids, and the fix."""
+    found = _FORBIDDEN.search(line)
+    if found is None:
+        return None
+    if "\udc80" <= found[0] <= "\udcff":
+        return f"the byte 0x{ord(found[0]) - 0xDC00:02x}", "save the file as UTF-8"
+    return "a control character", "remove it (`cat -A` shows it)"

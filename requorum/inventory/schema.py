@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
@@ -10,8 +11,6 @@ from typing import Literal, TypeVar, get_args
 import yaml
 
 from requorum.inventory.address import address_fault, canonical_address, name_fault
-from requorum.inventory.auth import read_auth
-from requorum.inventory.deployment import read_bin_dir, read_unit
 from requorum.inventory.hints import BACKUP_FIELDS, CLIENT_FIELDS, ETCD_FIELDS, HOST_FIELDS, TOP_FIELDS
 from requorum.inventory.host_list import (
     HOSTS_FIX,
@@ -21,7 +20,7 @@ from requorum.inventory.host_list import (
     require_within_limit,
     split_names,
 )
-from requorum.inventory.login import has_distinct_ports, read_login
+from requorum.inventory.login import has_distinct_ports, read_auth, read_login
 from requorum.inventory.model import (
     Backup,
     CertificatePolicy,
@@ -53,6 +52,9 @@ _MAX_NAME_BYTES, _MAX_PATH_BYTES = 255, 3072
 """Limits for one path component and for the directory, which leaves room within PATH_MAX for the backup's files."""
 
 _Keyword = TypeVar("_Keyword", bound=str)
+
+_UNIT = re.compile(r"\w[\w:.-]{0,120}(@[\w:.-]{1,120})?", re.ASCII)
+_OTHER_TYPES = (".socket", ".timer", ".target", ".scope", ".slice", ".mount", ".path")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,7 +136,7 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
             f"the survivor {quoted(survivor)}",
         )
     accept_loss = _boolean(fields, "accept_loss", default=False)
-    unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
+    unit, bin_dir = _read_unit(fields.get("unit")), _read_bin_dir(fields.get("bin_dir"))
     hosts = tuple(
         EtcdHost(
             d.name,
@@ -193,7 +195,7 @@ def _host(entry: HostEntry, login: Ssh, base_dir: Path) -> _Declared:
     policy = _keyword(fields, "certificates", _CERTIFICATE_POLICIES, fix)
     given = frozenset(key for key, value in fields.items() if not value.is_empty and not value.is_merged)
     lost, value = _boolean(fields, "lost", default=False), entry.value
-    unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
+    unit, bin_dir = _read_unit(fields.get("unit")), _read_bin_dir(fields.get("bin_dir"))
     fix = "write local for the host that Requorum runs on, or leave the field out"
     is_local = _keyword(fields, "connection", ("ssh", "local"), fix) == "local"
     return _Declared(
@@ -427,3 +429,31 @@ def _backup(value: Value | None, base_dir: Path) -> Backup:
             f"a path of at most {_MAX_PATH_BYTES} bytes", "choose a shorter path, such as /backup"
         )
     return Backup(directory, fetch, to, max_age, encrypt_to=encrypt_to)
+
+
+def service_name(name: str) -> str:
+    """Return a service's full name, given with or without `.service`; empty if it is not the name of a service."""
+    short = name.removesuffix(".service")
+    return f"{short}.service" if _UNIT.fullmatch(short) and not short.endswith(_OTHER_TYPES) else ""
+
+
+def _read_unit(value: Value | None) -> str:
+    """Return the full name of the unit; empty if none is given."""
+    expected = "the name of a systemd service"
+    name = value.text(expected) if value else None
+    if value is None or name is None or name == "auto":
+        return ""
+    if value.is_boolean or not service_name(name):
+        value.reject(expected, "write the name as `systemctl status` takes it, such as etcd or etcd@main.service")
+    return service_name(name)
+
+
+def _read_bin_dir(value: Value | None) -> str:
+    """Return the directory without a trailing slash; empty if none is given."""
+    expected = "the absolute path of a directory on the hosts"
+    path = value.text(expected) if value else None
+    if value is None or path is None:
+        return ""
+    if not path.startswith("/") or posixpath.basename(path) in ("etcdctl", "etcdutl"):
+        value.reject(expected, "write the directory that contains etcdctl, such as /opt/etcd/bin")
+    return posixpath.normpath(path)

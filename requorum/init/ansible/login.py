@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import configparser
 import os
 import re
 import socket
+import stat
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum.init.ansible.files import Encrypted
+from requorum.init.ansible.files import Encrypted, read_text
 from requorum.init.ansible.source import Variables
 from requorum.init.draft import DraftHost, is_unprivileged
+from requorum.init.errors import InitError
 from requorum.init.target import parse_port
 from requorum.inventory import Ssh
 from requorum.inventory.address import address_fault, name_fault
@@ -36,6 +39,15 @@ _SSH_ARGUMENTS = ("ansible_ssh_args", "ansible_ssh_common_args", "ansible_ssh_ex
 _ROUTE = re.compile(r"proxy(command|jump)|(^|\s)-[JF]|\{[{%]", re.IGNORECASE)
 _TEMPLATE = re.compile(r"\{[{%#]")
 _CONNECTIONS = ("local", "ssh", "smart", "paramiko", "paramiko_ssh")
+
+SYSTEM_CONFIG = "/etc/ansible/ansible.cfg"
+_SETTINGS = {
+    "ansible_user": ("defaults", "remote_user", "ANSIBLE_REMOTE_USER"),
+    "ansible_port": ("defaults", "remote_port", "ANSIBLE_REMOTE_PORT"),
+    "ansible_private_key_file": ("defaults", "private_key_file", "ANSIBLE_PRIVATE_KEY_FILE"),
+    "ansible_become": ("privilege_escalation", "become", "ANSIBLE_BECOME"),
+}
+"""The section, key and environment variable that correspond to each variable."""
 
 
 @dataclass
@@ -165,3 +177,29 @@ def is_true(value: object) -> bool:
 def _spelling(variables: Variables, spellings: tuple[str, ...]) -> str:
     """Return the name of the variable that counts; empty if none is set."""
     return next((name for name in reversed(spellings) if variables.get(name) not in (None, "")), "")
+
+
+def read_defaults() -> Variables:
+    """Return the settings of the environment and of the ansible.cfg that Ansible would use here. Raises InitError."""
+    parser = configparser.ConfigParser(interpolation=None, inline_comment_prefixes=(";",), strict=False)
+    if path := _find_config():
+        try:
+            parser.read_string(read_text(path))
+        except configparser.Error:
+            raise InitError(f"{path} is not in INI format.") from None
+    found: Variables = {}
+    for variable, (section, key, environment) in _SETTINGS.items():
+        value = parser.get(section, key, fallback="").strip("'\"")
+        if value and path and key == "private_key_file":
+            value = str(path.absolute().parent / os.path.expanduser(os.path.expandvars(value)))
+        if value := os.environ.get(environment) or value:
+            found[variable] = value
+    return found
+
+
+def _find_config() -> Path | None:
+    given = os.path.expanduser(os.environ.get("ANSIBLE_CONFIG", ""))
+    # Ansible ignores the file in a directory where anyone could have put it.
+    here = "" if os.stat(".").st_mode & stat.S_IWOTH else "ansible.cfg"
+    candidates = (given and os.path.join(given, "ansible.cfg"), given, here, os.path.expanduser("~/.ansible.cfg"))
+    return next((Path(one) for one in (*candidates, SYSTEM_CONFIG) if os.path.isfile(one)), None)

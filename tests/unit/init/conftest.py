@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.cli import main
-from requorum.init.ansible import config, program
+from requorum.init.ansible import login, source
 from requorum.inventory import Inventory, load
 from requorum.plugin.output.layout import flatten
 from requorum.remote import Remote, credentials
@@ -45,8 +45,8 @@ def _isolated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path / "work")
     for name in [name for name in os.environ if name.startswith("ANSIBLE_")]:
         monkeypatch.delenv(name)
-    monkeypatch.setattr(program, "PROGRAM", str(tmp_path / "no-ansible"))
-    monkeypatch.setattr(config, "SYSTEM_CONFIG", str(tmp_path / "none"))
+    monkeypatch.setattr(source, "PROGRAM", str(tmp_path / "no-ansible"))
+    monkeypatch.setattr(login, "SYSTEM_CONFIG", str(tmp_path / "none"))
     monkeypatch.setattr(credentials, "_current", credentials.Credentials())
     create = Remote.__init__
 

@@ -13,8 +13,7 @@ from requorum.facts.marker import line_of
 from requorum.facts.state.api import Member
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import InitError, MemberListError
-from requorum.init.from_host import draft_from_members, with_masters
-from requorum.init.members import find_members
+from requorum.init.from_host import draft_from_members, find_members, with_masters
 from requorum.init.probe import Probe
 from requorum.init.render import render
 from requorum.init.target import Target, parse_target

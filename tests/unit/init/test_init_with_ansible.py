@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
 
-from requorum.init.ansible import program
+from requorum.init.ansible import source as ansible_source
 from tests.unit.init.conftest import Init, write
 from tests.unit.init.test_init_from_ansible import INI, OPENSHIFT, VAULTED, convert, logins
 
 
 @pytest.fixture(autouse=True)
 def _installed(_isolated: None, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(program, "PROGRAM", str(Path(sys.executable).with_name("ansible-inventory")))
+    monkeypatch.setattr(ansible_source, "PROGRAM", str(Path(sys.executable).with_name("ansible-inventory")))
     monkeypatch.setenv("LC_ALL", "C.UTF-8")
 
 
@@ -34,9 +34,9 @@ def test_plain_file_gives_the_same_inventory_without_ansible(
 ) -> None:
     files = {"inventory/hosts": text, "group_vars/etcd": f"ansible_become: '{{{{ x }}}}'\nansible_ssh_user: {VAULTED}"}
     listed = convert(init, files).inventory.source
-    assert program.load_source(Path("inventory/hosts")).is_resolved
+    assert ansible_source.load_source(Path("inventory/hosts")).is_resolved
     os.remove("requorum.yaml")
-    monkeypatch.setattr(program, "PROGRAM", "/missing")
+    monkeypatch.setattr(ansible_source, "PROGRAM", "/missing")
     assert convert(init, files).inventory.source == listed
 
 
@@ -78,7 +78,7 @@ def test_encrypted_variables_need_a_password_file(init: Init, setting: str, user
 def test_failure_writes_nothing(
     init: Init, monkeypatch: pytest.MonkeyPatch, body: str, seconds: int, says: str
 ) -> None:
-    monkeypatch.setattr(program, "SECONDS", seconds)
+    monkeypatch.setattr(ansible_source, "SECONDS", seconds)
     done = init("--from-ansible", script(body), "--no-connect")
     assert (done.exit, os.listdir()) == (4, ["dynamic"])
     assert says in done.output

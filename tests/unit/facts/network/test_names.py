@@ -18,7 +18,7 @@ from requorum.facts.deployment import preamble
 from requorum.facts.network import ports
 from requorum.facts.network.addresses import parse_resolved, resolve_command
 from requorum.facts.shell import CTL
-from requorum.init.members import find_members
+from requorum.init.from_host import find_members
 from tests.unit import builders as b
 from tests.unit import kubeadm_manifest
 from tests.unit.etcd.test_quadlet import FOLDER, quadlet
