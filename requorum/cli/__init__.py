@@ -1,7 +1,7 @@
 """The `requorum` command.
 
-Each subcommand has a module with `add_parser(subparsers, name)` and `run(args) -> int`, named in `COMMANDS`. These modules
-are imported for `--help`, so they import anything slow inside `run`.
+Each subcommand has a module, named in `COMMANDS`, with the texts of its help, `add_arguments(parser)`, and `run(args)`,
+which returns the exit code. These modules are imported for `--help`, so they import anything slow inside `run`.
 """
 
 from __future__ import annotations
@@ -61,13 +61,17 @@ _MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}
 
 
 def build_parser() -> Parser:
-    """Return the parser of the whole command line."""
     parser = Parser(prog="requorum", description="Recover etcd clusters and their data.", epilog=_EPILOG)
     parser.add_argument("--version", action="version", version=f"requorum {__version__}")
     subparsers = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     for name, module in COMMANDS.items():
-        module.add_parser(subparsers, name)
-        subparser = subparsers.choices[name]
+        if module is pytest_run:
+            subparser = subparsers.add_parser(name, **pytest_run.describe(name))
+            pytest_run.add_arguments(subparser, name)
+        else:
+            texts = {"usage": getattr(module, "USAGE", None), "description": module.DETAILS, "epilog": module.EXAMPLES}
+            subparser = subparsers.add_parser(name, help=module.SUMMARY, **texts)
+            module.add_arguments(subparser)
         subparser.set_defaults(run=module.run, parser=subparser, root_parser=parser)
     return parser
 

@@ -11,17 +11,19 @@ from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, location_argument, warn
 from requorum.cli.json_output import Document, add_option
-from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Subparsers, path_argument
+from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
     from requorum.procedures.backup.procedure import Outcome
 
-_DETAILS = """\
+SUMMARY = "take and verify a backup of a working cluster"
+USAGE = "%(prog)s -i FILE [--to DIR] [--keep N] [options]"
+DETAILS = """\
 Save a snapshot, any v2 data, and each member's configuration and certificates
 on this machine or in S3, and verify them. Needs quorum. Does not restart or
 write to etcd. Warnings and errors go to standard error."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 saved   1 failed or incomplete   2 interrupted   4 wrong input   6 refused
 
@@ -33,17 +35,9 @@ examples:
 _NO_BACKUP = "No backup was made, and none was removed."
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="take and verify a backup of a working cluster",
-        usage="%(prog)s -i FILE [--to DIR] [--keep N] [options]",
-        description=_DETAILS,
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
-    add("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help="the cluster's inventory")
+    parser.add_inventory()
     add(
         "--to",
         metavar="DIR",
@@ -63,7 +57,6 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Take the backup, print the result, and return the exit code."""
     inventory = load_cluster(args, "backup", _NO_BACKUP)
     if inventory is None:
         return USAGE_ERROR
@@ -127,8 +120,8 @@ def _describe(outcome: Outcome) -> Document:
 
 
 def _show(outcome: Outcome) -> None:
-    from requorum.audit.text import size
-    from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
+    from requorum.audit.text import plural, size
+    from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 
     manifest = outcome.backup.manifest
     configurations = sum(name.endswith("-config.tar.gz") for name in manifest.contents)

@@ -7,9 +7,11 @@ import sys
 from collections.abc import Iterator
 
 from requorum.cli.explain import read_explanations
-from requorum.cli.parser import Subparsers
+from requorum.cli.parser import Parser
 
-_EXAMPLES = """\
+SUMMARY = "print a shell completion script"
+DETAILS = "Print a script that completes commands, options, problem codes and file names."
+EXAMPLES = """\
 examples:
   eval "$(requorum completion bash)"    # in ~/.bashrc
   eval "$(requorum completion zsh)"     # in ~/.zshrc, after compinit
@@ -17,14 +19,7 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="print a shell completion script",
-        description="Print a script that completes commands, options, problem codes and file names.",
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     parser.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell that will load the script")
 
 

@@ -10,7 +10,7 @@ import textwrap
 from collections.abc import Collection
 
 from requorum import bundle
-from requorum.cli.parser import Subparsers
+from requorum.cli.parser import Parser
 
 PAGE = bundle.ROOT / "docs/reference/problems.md"
 
@@ -19,21 +19,16 @@ _KINDS = re.compile(r"\*\*([A-Za-z ]+)\.\*\*\s")
 _LINK = re.compile(r"\[([^]]+)\]\(([^)#]*)(#[^)]+)?\)")
 _NO_BREAK = "\N{NO-BREAK SPACE}"
 _MAX_CODE_LENGTH = 80
-_EXAMPLES = """\
+SUMMARY = "explain a problem code"
+DETAILS = "Print what a problem code means, and what to do about it.\nWithout a code, list all codes."
+EXAMPLES = """\
 examples:
   requorum explain host-not-declared-lost
   requorum explain alarm-nospace data-damaged
 """
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="explain a problem code",
-        description="Print what a problem code means, and what to do about it.\nWithout a code, list all codes.",
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     parser.add_argument("codes", nargs="*", metavar="CODE", help="a code that a message shows in square brackets")
 
 
@@ -49,7 +44,6 @@ def split_kinds(entry: str) -> tuple[list[str], str]:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Print the explanations, or the list of codes."""
     from requorum.audit.stdout import show
 
     try:

@@ -10,17 +10,19 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, warn
-from requorum.cli.parser import Subparsers
+from requorum.cli.parser import Parser
 from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.identity import parse_identity_paths
 
 if TYPE_CHECKING:
     from requorum.backups.format import Backup
 
-_DETAILS = """\
+SUMMARY = "read a file or a host's configuration from a backup"
+USAGE = "%(prog)s BACKUP (--file NAME | --config HOST) [--identity FILE]"
+DETAILS = """\
 Write one file of a backup to standard output, after decrypting it and
 comparing it with the manifest. Contacts no etcd host."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 written   1 failed   2 interrupted   4 wrong input
 
@@ -30,15 +32,7 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="read a file or a host's configuration from a backup",
-        usage="%(prog)s BACKUP (--file NAME | --config HOST) [--identity FILE]",
-        description=_DETAILS,
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     parser.add_argument("backup", metavar="BACKUP", help="the backup's directory or s3:// URL")
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument("--file", metavar="NAME", help="this file, such as snapshot.db")
@@ -47,7 +41,6 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Write the file, and return the exit code."""
     from requorum.backups.catalog import open_folder
     from requorum.backups.plain_copy import load_backup, reading
     from requorum.backups.snapshot_file import SnapshotError

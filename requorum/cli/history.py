@@ -13,15 +13,16 @@ from requorum import invocation
 from requorum.audit.stdout import show
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, warn
 from requorum.cli.json_output import add_option
-from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.salvage import advice_for, refuse
-from requorum.parsing.identity import parse_identity_paths
 
-_DETAILS = """\
+SUMMARY = "find the revision before a deletion; changes nothing"
+USAGE = "%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]"
+DETAILS = """\
 Show the revisions that the WALs, databases and snapshots can restore, and
 the largest deletions, each with the commands that undo it.
 Needs no quorum, changes nothing, and prints no values."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 shown   1 failed   2 interrupted   4 wrong input   6 nothing can be shown
 
@@ -35,18 +36,10 @@ _UNCHANGED = "Nothing was changed."
 _NOT_SHOWN = f"No history can be shown. {_UNCHANGED}"
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="find the revision before a deletion; changes nothing",
-        usage="%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]",
-        description=_DETAILS,
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
     add("paths", nargs="*", metavar="PATH", type=path_argument, help="read these local files instead of a cluster")
-    add("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help="the cluster's inventory")
+    parser.add_inventory()
     add("--prefix", default="", help="count only the keys that begin with this")
     add("--limit", metavar="N", type=count_of("deletions"), default=10, help="show up to N deletions (default: 10)")
     add("--restore", metavar="SNAPSHOT", type=_snapshot, help="begin at this file, HOST:PATH, backup or s3:// URL")
@@ -71,11 +64,7 @@ def _unused_name() -> Path:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Read the history, print it, and return the exit code."""
-    try:
-        identities = parse_identity_paths(args.identity)
-    except ValueError as error:
-        args.parser.error(str(error))
+    identities = identities_of(args)
     if args.paths and (args.inventory or args.restore or args.reports or args.ask_pass or args.ask_become_pass):
         args.parser.error(
             "Paths cannot be combined with -i, --restore, --reports or a password. Give each file as a path."

@@ -5,13 +5,15 @@ from __future__ import annotations
 import argparse
 import sys
 
-from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.cli.parser import USAGE_ERROR, Parser, path_argument
 
-_DETAILS = """\
+SUMMARY = "write an inventory"
+USAGE = "%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT] |\n                     --local] [options]"
+DETAILS = """\
 Write a commented inventory. Without a source, write a template to edit.
 Logs in to the hosts to detect whether sudo is needed. Changes nothing on them,
 and never overwrites a file."""
-_EXAMPLES = """\
+EXAMPLES = """\
 examples:
   requorum init --from-ansible hosts.ini -o prod.yaml
   requorum init --from-host ops@etcd-0.example.com -o prod.yaml
@@ -21,15 +23,7 @@ examples:
 _FAILED = 1
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="write an inventory",
-        usage="%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT] |\n                     --local] [options]",
-        description=_DETAILS,
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
     source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
@@ -47,7 +41,6 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Write the inventory, and print what to review and what to run next."""
     from requorum.init.command import Request, init
     from requorum.init.errors import InitError, MemberListError
     from requorum.plugin.output.layout import wrap

@@ -10,17 +10,17 @@ from pathlib import Path
 
 from requorum.audit.stdout import show
 from requorum.cli.json_output import Document, add_option
-from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.imports import quick_imports
-from requorum.parsing.identity import parse_identity_paths
 
 DAMAGED = 1
 
-_DETAILS = """\
+SUMMARY = "show what a data directory or a snapshot contains"
+DETAILS = """\
 Show what etcd's files contain, what is damaged, and whether etcd would start.
 Given several members, also show which is the newest. This needs no etcd, no
 root and no inventory. It changes nothing and prints no values."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 intact   1 damaged   4 unusable input
 
@@ -31,11 +31,7 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name, help="show what a data directory or a snapshot contains", description=_DETAILS, epilog=_EXAMPLES
-    )
+def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
     kinds = "a data directory, a database, a snapshot, a backup, or an archive of these"
     add("paths", nargs="+", metavar="PATH", type=path_argument, help=kinds)
@@ -44,16 +40,12 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Print what was found, and return the exit code."""
     with quick_imports():
         from requorum.audit.progress_display import ProgressDisplay
         from requorum.backups.snapshot_file import SnapshotError
         from requorum.salvage.inspection.output import Row, lay_out
 
-    try:
-        identities = parse_identity_paths(args.identity)
-    except ValueError as error:
-        args.parser.error(str(error))
+    identities = identities_of(args)
     try:
         with ProgressDisplay(sys.stderr).running():
             text, document = _inspect(args.paths, identities)

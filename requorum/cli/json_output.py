@@ -25,7 +25,6 @@ _CLASSES = {INTERRUPTED: "interrupted", 3: "internal error", USAGE_ERROR: "inval
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:
-    """Add the option to a subcommand."""
     parser.add_argument(OPTION, action="store_true", help="print the result as JSON, and all else to stderr")
 
 

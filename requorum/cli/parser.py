@@ -5,9 +5,10 @@ from __future__ import annotations
 import argparse
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
+from typing import Any, NoReturn
 
 from requorum.options import OPTIONS
+from requorum.parsing.identity import parse_identity_paths
 
 INTERRUPTED = 2
 USAGE_ERROR = 4
@@ -25,8 +26,10 @@ class Parser(argparse.ArgumentParser):
         for name in names:
             self.add_argument(OPTIONS[name].flag, **OPTIONS[name].settings)
 
+    def add_inventory(self, text: str = OPTIONS["inventory"].help) -> None:
+        self.add_argument("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help=text)
+
     def error(self, message: str) -> NoReturn:
-        """Print the error and where to find help, and exit."""
         self.exit(USAGE_ERROR, f"ERROR: {message}\n       See `{self.prog} --help`.\n")
 
 
@@ -37,7 +40,10 @@ def path_argument(text: str) -> Path:
     return Path(os.path.expanduser(text))
 
 
-if TYPE_CHECKING:
-    Subparsers: TypeAlias = argparse._SubParsersAction[Parser]
-else:
-    Subparsers = argparse._SubParsersAction  # not subscriptable before Python 3.11
+def identities_of(args: argparse.Namespace) -> tuple[Path, ...]:
+    """Return the paths given with --identity, or exit with a usage error."""
+    parser: Parser = args.parser
+    try:
+        return parse_identity_paths(args.identity)
+    except ValueError as error:
+        parser.error(str(error))

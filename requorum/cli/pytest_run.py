@@ -8,11 +8,12 @@ import signal
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from requorum import bundle
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
-from requorum.cli.parser import Subparsers, path_argument
+from requorum.cli.parser import Parser, path_argument
 from requorum.imports import quick_imports
 from requorum.options import MODES, OPTIONS, Option
 
@@ -63,17 +64,14 @@ Asks before the first change.
 """Three paragraphs for each subcommand: its line in the list of commands, its description, and its examples."""
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add one of the subcommands."""
+def describe(name: str) -> dict[str, Any]:
+    """Return the texts of a subcommand's help, as the arguments of argparse's `add_parser`."""
     summary, details, examples = _HELP[name].split("\n\n")
-    several = name == "check"
-    parser = subparsers.add_parser(
-        name,
-        help=summary,
-        usage=f"%(prog)s -i {'FILE|DIR ...' if several else 'FILE'} [options] [-- PYTEST OPTIONS]",
-        description=details,
-        epilog=f"examples:\n{examples}",
-    )
+    usage = f"%(prog)s -i {'FILE|DIR ...' if name == 'check' else 'FILE'} [options] [-- PYTEST OPTIONS]"
+    return {"help": summary, "usage": usage, "description": details, "epilog": f"examples:\n{examples}"}
+
+
+def add_arguments(parser: Parser, name: str) -> None:
     options = {option.name: option for option in OPTIONS.values() if option.is_accepted_by(name)}
     decisions = parser.add_argument_group("decisions")
 
@@ -82,10 +80,10 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         (decisions if option.is_decision else parser).add_argument(option.flag, **option.settings | hidden)
 
     inventory = options.pop("inventory").settings
-    if several:
+    if name == "check":
         inventory.update(action="extend", nargs="+", help="the clusters' inventories, or directories of them")
     parser.add_argument("-i", "--inventory", **inventory)
-    if several:
+    if name == "check":
         add(options.pop("forks"))
         parser.add_argument("--prometheus", metavar="FILE", type=_metrics_file, help="write metrics for node_exporter")
         text = "keep the reports of only the newest N checks"

@@ -5,12 +5,13 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from requorum.cli.parser import Subparsers
+from requorum.cli.parser import Parser
 
-_DETAILS = """\
+SUMMARY = "render a run's missing reports"
+DETAILS = """\
 Render the missing reports of a run from its journal, such as those of a killed
 run. Replaces nothing, and never seals."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 done   1 the directory does not match its records   2 cannot read or render
 
@@ -20,15 +21,12 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(name, help="render a run's missing reports", description=_DETAILS, epilog=_EXAMPLES)
+def add_arguments(parser: Parser) -> None:
     parser.add_argument("directory", metavar="DIR", type=Path, help="the run directory, reports/<cluster>/<run>")
     parser.add_argument("--allure", action="store_true", help="also write allure.html; installs Allure on first use")
 
 
 def run(args: argparse.Namespace) -> int:
-    """Render what is missing."""
     from requorum.audit.report.command import report
 
     return report(args.directory, allure=args.allure)

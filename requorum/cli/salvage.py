@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING
 from requorum import invocation
 from requorum.cli.cluster import FAILED, REFUSED, warn
 from requorum.cli.json_output import Document, add_option
-from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
+from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.decisions import Decisions
-from requorum.parsing.identity import parse_identity_paths
 from requorum.parsing.utf8 import printable
 from requorum.request import identity_arguments
 
@@ -25,11 +24,13 @@ if TYPE_CHECKING:
     from requorum.salvage.advice import Advice
     from requorum.salvage.rebuild import Rebuilt
 
-_DETAILS = """\
+SUMMARY = "make a snapshot from copies of etcd's files"
+USAGE = "%(prog)s PATH... -o FILE [options]"
+DETAILS = """\
 Make the best possible snapshot from data directories, databases, snapshots,
 backups or archives of one cluster, even if they are damaged. Needs no
 inventory and no root, and never changes the given files."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 written   1 failed   2 interrupted   4 wrong input   6 refused
 
@@ -41,27 +42,13 @@ examples:
 _UNWRITTEN = "No snapshot was written. Nothing was changed."
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name,
-        help="make a snapshot from copies of etcd's files",
-        usage="%(prog)s PATH... -o FILE [options]",
-        description=_DETAILS,
-        epilog=_EXAMPLES,
-    )
+def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
     add("paths", nargs="+", metavar="PATH", type=path_argument, help="the files to read")
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
     parser.add_options("rescue")
-    add(
-        "--prefer",
-        metavar="PATH",
-        default="",
-        type=_label,
-        help="break a tie between members with this one",
-    )
+    add("--prefer", metavar="PATH", default="", type=_label, help="break a tie between members with this one")
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
     parser.add_options("accept-no-auth")
     add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay and try with this etcd (default: from PATH)")
@@ -82,7 +69,6 @@ def _revision(text: str) -> int | None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Write the snapshot, say how to restore it, and return the exit code."""
     from contextlib import ExitStack
 
     from requorum.audit.progress_display import ProgressDisplay
@@ -95,10 +81,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.salvage.output import OutputError, check_output, listing_beside, write_output
     from requorum.salvage.rebuild import describe_inputs, open_sources, rebuild
 
-    try:
-        identities = parse_identity_paths(args.identity)
-    except ValueError as error:
-        args.parser.error(str(error))
+    identities = identities_of(args)
     if args.rescue and args.to_revision:
         args.parser.error("--rescue cannot stop at a revision. Omit it or --to-revision.")
     decided = Decisions(accept_loss=args.accept_loss, accept_no_auth=args.accept_no_auth)
@@ -175,10 +158,10 @@ def _describe_trial(made: Rebuilt, available: str) -> str:
 
 def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest: int, notes: Sequence[str]) -> None:
     from requorum.audit.stdout import show
-    from requorum.audit.text import visible
+    from requorum.audit.text import plural, visible
     from requorum.etcd.bump import MARGIN
     from requorum.etcd.versions import release_of
-    from requorum.plugin.output.layout import labelled, plural
+    from requorum.plugin.output.layout import labelled
     from requorum.salvage.last_resort import summarize
 
     chosen, result = made.chosen, made.database

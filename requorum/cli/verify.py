@@ -13,15 +13,15 @@ from pathlib import Path
 from requorum import invocation
 from requorum.cli.cluster import load_cluster, location_argument
 from requorum.cli.json_output import Document, add_option
-from requorum.cli.parser import USAGE_ERROR, Subparsers, path_argument
-from requorum.parsing.identity import parse_identity_paths
+from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.parsing.location import Location
 
-_DETAILS = """\
+SUMMARY = "check that a run, a backup or a snapshot is intact"
+DETAILS = """\
 Check a run's journal, files, backups and signature against its seal, a backup
 against its manifest, or a snapshot against its checksum. With -i, also start
 the data in a sandbox on one of the hosts. The cluster is not changed."""
-_EXAMPLES = """\
+EXAMPLES = """\
 exit codes:
   0 intact   1 damaged   3 unsealed   4 unusable input
 
@@ -34,11 +34,7 @@ examples:
 """
 
 
-def add_parser(subparsers: Subparsers, name: str) -> None:
-    """Add the subcommand."""
-    parser = subparsers.add_parser(
-        name, help="check that a run, a backup or a snapshot is intact", description=_DETAILS, epilog=_EXAMPLES
-    )
+def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
     add(
         "directory",
@@ -47,7 +43,7 @@ def add_parser(subparsers: Subparsers, name: str) -> None:
         help="a run's directory, a snapshot, or a backup, also in S3",
     )
     add("--identity", action="append", metavar="FILE", help="decrypt the backup with this private key")
-    add("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help="test a restore on these hosts")
+    parser.add_inventory("test a restore on these hosts")
     parser.add_options("ask-pass", "ask-become-pass")
     add("--allowed-signers", metavar="FILE", type=path_argument, help="require a signature by one of these SSH keys")
     add("--digest", metavar="SHA256", type=_digest, help="require the digest that the run printed")
@@ -99,10 +95,7 @@ def _verify_data(args: argparse.Namespace, kind: str) -> int:
 
     if args.digest or args.allowed_signers:
         args.parser.error(f"{args.directory} is a {kind}, which has no seal. Omit --digest and --allowed-signers.")
-    try:
-        identities = parse_identity_paths(args.identity)
-    except ValueError as error:
-        args.parser.error(str(error))
+    identities = identities_of(args)
     inventory = load_cluster(args, "restore test", "Nothing was checked.") if args.inventory else None
     if args.inventory and inventory is None:
         return USAGE_ERROR

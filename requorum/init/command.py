@@ -62,7 +62,8 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     passwords: Collection[str] = ()
     try:
         if request.from_host is not None or request.local:
-            given = _this_host(ssh) if request.from_host is None else _given_host(request.from_host, ssh)
+            here = DraftHost(socket.gethostname(), socket.gethostname(), ssh, is_local=True)  # `ssh` is for the others
+            given = here if request.from_host is None else _given_host(request.from_host, ssh)
             _require_valid_options(given.ssh, cluster)
             credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
             say(f"Reading the member list on {given.address} ...")
@@ -100,11 +101,6 @@ def default_cluster(request: Request) -> str:
         names += [directory.name] if directory.parent.name in _ENVIRONMENT_DIRS else [source.stem]
     plain = (re.sub(r"[^A-Za-z0-9._-]+", "-", name).strip("._-")[:63] for name in names)
     return next((name for name in plain if name.lower() not in _GENERIC_NAMES), "etcd")
-
-
-def _this_host(ssh: Ssh) -> DraftHost:
-    """Return this machine. `ssh` is kept for the other members' hosts."""
-    return DraftHost(socket.gethostname(), socket.gethostname(), ssh, is_local=True)
 
 
 def _given_host(text: str, ssh: Ssh) -> DraftHost:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from requorum.inventory import PlainHost, Ssh
@@ -10,8 +10,6 @@ from requorum.inventory import PlainHost, Ssh
 
 @dataclass(frozen=True, slots=True)
 class DraftHost(PlainHost):
-    """A host of the new inventory."""
-
     remarks: tuple[str, ...] = ()
     """Comments that are written above the host."""
     is_guess: bool = False
@@ -25,10 +23,6 @@ class DraftHost(PlainHost):
         user, port = self.ssh.user, self.ssh.port
         address = f"[{self.address}]" if ":" in self.address else self.address
         return f"{f'{user}@' if user else ''}{address}{f':{port}' if port else ''}"
-
-    def with_remark(self, remark: str) -> DraftHost:
-        """Return the host with one more comment."""
-        return replace(self, remarks=(*self.remarks, remark))
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +47,6 @@ class Draft:
     def hosts(self) -> tuple[DraftHost, ...]:
         """All hosts: the etcd hosts, then the client-only hosts."""
         return (*self.etcd, *self.clients)
-
-    def with_hosts(self, changed: list[DraftHost]) -> Draft:
-        """Return the draft with these hosts in place of those with the same names."""
-        by_name = {host.name: host for host in changed}
-        etcd, clients = (tuple(by_name.get(one.name, one) for one in hosts) for hosts in (self.etcd, self.clients))
-        return replace(self, etcd=etcd, clients=clients)
 
 
 def template(ssh: Ssh) -> Draft:

@@ -21,8 +21,6 @@ _IS_MASTER = f"[ -e {quote(MASTER_CONFIG)} ]"
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """The result of logging in to one host."""
-
     host: DraftHost
     """The host, with the settings that were detected."""
     logged_in: bool
@@ -74,16 +72,16 @@ def apply_probes(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
         for h in draft.hosts
         if h.name in probes and probes[h.name].logged_in and not h.is_local
     }
-    hosts = []
-    for host in draft.hosts:
+
+    def apply(host: DraftHost) -> DraftHost:
         found = probes.get(host.name)
         if found and found.logged_in:
-            hosts.append(replace(host, ssh=found.host.ssh))
-            continue
+            return replace(host, ssh=found.host.ssh)
         like = by_user.get(host.ssh.user, host.ssh)
-        inferred = replace(host, ssh=replace(host.ssh, user=like.user, sudo=like.sudo))
-        hosts.append(inferred.with_remark("The login failed when this file was written.") if found else inferred)
-    return draft.with_hosts(hosts)
+        remarks = (*host.remarks, "The login failed when this file was written.") if found else host.remarks
+        return replace(host, ssh=replace(host.ssh, user=like.user, sudo=like.sudo), remarks=remarks)
+
+    return replace(draft, etcd=tuple(map(apply, draft.etcd)), clients=tuple(map(apply, draft.clients)))
 
 
 def _with_sudo(host: DraftHost, sudo: bool) -> DraftHost:

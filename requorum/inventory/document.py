@@ -103,7 +103,6 @@ def compose(path: Path, data: bytes) -> yaml.Node:
 
 
 def _documents(path: Path, text: str) -> list[yaml.Node]:
-    """Return the documents that have content."""
     try:
         check_limits(text, MAX_ALIASED_IN_CONFIG)
     except YamlLimitError as error:

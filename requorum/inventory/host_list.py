@@ -25,8 +25,6 @@ _STATES = ("lost", "dead", "down", "gone")
 
 @dataclass(frozen=True, slots=True)
 class HostEntry:
-    """One host and its fields."""
-
     name: str
     value: Value
     """Where problems of the host as a whole are reported."""

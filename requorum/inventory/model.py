@@ -117,8 +117,6 @@ class HostGroup:
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """Where backups are stored."""
-
     directory: PurePosixPath = field(default_factory=lambda: PurePosixPath("/backup"))
     """A directory on every etcd host."""
     fetch: bool | Literal["before"] = True
@@ -135,8 +133,6 @@ class Backup:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """A validated inventory."""
-
     path: Path
     """The file's path as the operator gave it."""
     sha256: str
@@ -162,7 +158,6 @@ class Inventory:
         return self.before_decisions or self.etcd
 
     def with_identities(self, paths: tuple[Path, ...]) -> Inventory:
-        """Return the inventory with the values of `--identity`."""
         return replace(self, backup=replace(self.backup, identities=paths))
 
     @property
@@ -174,7 +169,6 @@ class Inventory:
 
     @property
     def client_host_names(self) -> tuple[str, ...]:
-        """The names of the client-only hosts."""
         return tuple(host.name for host in self.client_hosts)
 
     @property
@@ -189,7 +183,6 @@ class Inventory:
 
     @property
     def master_names(self) -> tuple[str, ...]:
-        """The names of the masters, in file order."""
         return tuple(host.name for host in self.masters.hosts) if self.masters else ()
 
     def field_of(self, host: Host) -> str:

@@ -42,7 +42,6 @@ class Value:
 
     @property
     def is_null(self) -> bool:
-        """Whether the field has no value."""
         return self.node.tag == _YAML + "null"
 
     @property
@@ -57,12 +56,10 @@ class Value:
 
     @property
     def is_list(self) -> bool:
-        """Whether the value is a list."""
         return _is_list(self.node)
 
     @property
     def is_mapping(self) -> bool:
-        """Whether the value is a mapping."""
         return _is_mapping(self.node)
 
     @property
@@ -83,7 +80,6 @@ class Value:
             self._add_problem(self.line, expected, found or _describe(self.node), fix)
 
     def reject_key(self, name: str, expected: str, fix: str, found: str) -> None:
-        """Record a problem with the name of this field."""
         if hints.is_password(name):
             self.problems.add_password(self.line, self.field)
         else:
@@ -112,7 +108,6 @@ class Value:
         return None
 
     def boolean(self, fix: str = "write true or false", found: str = "") -> bool | None:
-        """Return the value as a boolean."""
         if self.word not in _BOOLEANS:
             self._reject_type("true or false", fix, found)
         return _BOOLEANS.get(self.word)

@@ -54,8 +54,6 @@ class Group:
 
 @dataclass
 class Source:
-    """A parsed inventory file."""
-
     path: Path
     groups: dict[str, Group] = field(default_factory=lambda: {"all": Group(), "ungrouped": Group()})
     hosts: dict[str, Variables] = field(default_factory=dict)
@@ -103,7 +101,7 @@ class Source:
             raise InitError(f"{self.path} expands to more than the limit of {MAX_ENTRIES:,} groups and hosts.")
 
 
-def _read_source(path: Path) -> Source:
+def read_source(path: Path) -> Source:
     """Read an inventory in INI, YAML or JSON format. Raises InitError."""
     if os.path.isdir(path):
         raise NeedsAnsibleError(f"{path} is a directory.")
@@ -193,7 +191,7 @@ def load_source(path: Path) -> Source:
     Requorum reads a plain file first, because Ansible has no size limits.
     """
     try:
-        source = _read_source(path)
+        source = read_source(path)
     except NeedsAnsibleError as reason:
         try:
             return replace(_list(path), is_static=False)

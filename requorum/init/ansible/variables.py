@@ -16,8 +16,6 @@ from requorum.init.errors import InitError
 
 
 class Resolver:
-    """The variables of the hosts of one inventory."""
-
     def __init__(self, source: Source) -> None:
         """Raises InitError if a group contains itself."""
         self._source = source

@@ -15,14 +15,14 @@ from pathlib import Path
 import pytest
 from _pytest.config import create_terminal_writer
 
-from requorum.audit.text import visible
+from requorum.audit.text import plural, visible
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.evidence import RENDERERS
 from requorum.plugin.fleet import output
 from requorum.plugin.fleet.entries import ENTRIES, Entry, findings_of, read_entries
 from requorum.plugin.fleet.forks import Forks
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, UNCHANGED
-from requorum.plugin.output.layout import labelled, plural, wrap
+from requorum.plugin.output.layout import WIDTH, labelled, wrap
 from requorum.plugin.state import RUN
 from requorum.remote import jump_queue
 
@@ -111,7 +111,7 @@ class _Fleet:
         codes = [entry.exit_code for entry in self._entries]
         for entry in self._entries:
             if entry.output.strip() and (entry.exit != DONE or options.shows_every_step(self._config)):
-                self._write(f"\n{visible(output.heading(entry))}", bold=True)
+                self._write("\n" + visible(f" {entry.name} ".center(WIDTH, "#")), bold=True)
                 self._write(entry.output.strip("\n"))
         if option.xmlpath:
             path = Path(os.path.expandvars(option.xmlpath)).expanduser()

@@ -35,7 +35,6 @@ class Findings:
 
 
 def findings_of(run: Run) -> Findings:
-    """Return the findings of a run that has ended."""
     if not run.journal.path.exists():
         return Findings()
     status = cluster_status(run.inventory, run.reached.values(), run.diagnosis) if run.diagnosis else ClusterStatus()
@@ -49,8 +48,6 @@ def findings_of(run: Run) -> Findings:
 
 @dataclass(slots=True)
 class Entry:
-    """One inventory of the fleet."""
-
     path: str
     """As the operator would type it."""
     inventory: Inventory | None = None
@@ -83,7 +80,9 @@ def read_entries(given: list[str], start: Path) -> list[Entry]:
             entries.append(_read(path, start, entries))
             continue
         try:
-            names = sorted(file.name for file in (start / path).iterdir() if _is_inventory_name(file))
+            names = sorted(
+                one.name for one in (start / path).iterdir() if one.suffix in SUFFIXES and one.name[0] != "."
+            )
         except OSError as error:
             entries.append(Entry(path, output=f"{path} cannot be listed: {error.strerror}."))
             continue
@@ -92,10 +91,6 @@ def read_entries(given: list[str], start: Path) -> list[Entry]:
         for name in names:
             entries.append(_read(str(Path(path, name)), start, entries))
     return entries
-
-
-def _is_inventory_name(file: Path) -> bool:
-    return file.suffix in SUFFIXES and not file.name.startswith(".")
 
 
 def _read(path: str, start: Path, earlier: list[Entry]) -> Entry:

@@ -8,13 +8,13 @@ from xml.etree import ElementTree
 
 import pytest
 
-from requorum.audit.text import size, visible
+from requorum.audit.text import plural, size, visible
 from requorum.audit.times import age
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.survey.cluster_status import ClusterStatus
 from requorum.plugin.fleet.entries import Entry
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED
-from requorum.plugin.output.layout import WIDTH, labelled, plural, table
+from requorum.plugin.output.layout import labelled, table
 
 _UNKNOWN = "-"
 _HEADER = ("cluster", "checks", "verdict", "tolerates", "database / quota", "certificates", "backup age")
@@ -30,7 +30,6 @@ _RESULTS: dict[int | None, str] = {
 
 
 def result_of(entry: Entry) -> str:
-    """Return how the checks of a cluster ended, in a word or two."""
     if entry.exit is not None and entry.exit < 0:
         return "KILLED"
     if entry.exit == FAILED and entry.findings.failed:
@@ -39,14 +38,8 @@ def result_of(entry: Entry) -> str:
 
 
 def progress_line(entry: Entry, ended: int, total: int) -> str:
-    """Return the line for a cluster whose checks have just ended."""
     skipped = f", {entry.findings.skipped} skipped" if entry.findings.skipped else ""
     return labelled(f"{ended}/{total}", f"{entry.name}: {result_of(entry).lower()}{skipped}")
-
-
-def heading(entry: Entry) -> str:
-    """Return the line above the output of one cluster."""
-    return f" {entry.name} ".center(WIDTH, "#")
 
 
 def reports(entries: Sequence[Entry]) -> str:

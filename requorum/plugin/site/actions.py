@@ -68,7 +68,6 @@ def _list_body(frame: FrameType | None, directories: Sequence[Path]) -> Iterator
 
 
 def _with_statement(source: str, line: int) -> ast.With | None:
-    """Return the `with` statement whose header contains a line."""
     with suppress(SyntaxError):  # the file was edited during the run
         for node in ast.walk(ast.parse(source)):
             if isinstance(node, ast.With) and node.lineno <= line <= (node.items[-1].context_expr.end_lineno or 0):

@@ -102,7 +102,6 @@ class Site:
 
 
 def unusable(*messages: str) -> pytest.UsageError:
-    """Return the error for site code that cannot be used."""
     return usage_error(
         f"The site steps cannot be used. {UNCHANGED}", *messages, "Fix this, or remove `steps` from the inventory."
     )

@@ -65,7 +65,6 @@ class SiteDirectory(pytest.Collector):
 
 
 def site_node(parent: pytest.Collector, site: Site, path: Path) -> pytest.Collector:
-    """Return the node for a site's directory or test file."""
     nodeid = PREFIX + without_separators(str(site.label / path.relative_to(site.root)))
     kind = SiteModule if path in site.modules else SiteDirectory
     node: SiteModule | SiteDirectory = kind.from_parent(parent, name=path.name, path=path, nodeid=nodeid)
@@ -92,5 +91,4 @@ def site_step_of(function: pytest.Function) -> Step | None:
 
 
 def is_plain_test(function: pytest.Function) -> bool:
-    """Return whether this is a site's test without `@step`."""
     return site_of(function) is not None and is_plain(function.obj)

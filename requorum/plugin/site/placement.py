@@ -94,7 +94,6 @@ class Shipped:
 
 
 def is_plain(function: Callable[..., object]) -> bool:
-    """Return whether a test has no `@step`."""
     return not hasattr(function, DECLARATION)
 
 
