@@ -64,6 +64,11 @@ def excerpt(text: str, limit: int = 600) -> str:
 _BYTES = re.compile(r"(?<![\w.,])(\d{4,18})(?: bytes\b|(?= free\b))")
 
 
+def plural(count: int, noun: str, *, grouped: bool = False) -> str:
+    """Return ``1 key`` or ``2000 keys``. If the digits are `grouped`, return ``2,000 keys``."""
+    return f"{count:{',' if grouped else ''}} {noun}{'' if count == 1 else 's'}"
+
+
 def size(count: float) -> str:
     """Format a number of bytes with a decimal unit, such as ``128 MB`` or ``2.4 GB``."""
     units = ["bytes", "kB", "MB", "GB", "TB"]

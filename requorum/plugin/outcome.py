@@ -17,11 +17,11 @@ from requorum.audit.journal.records import (
     StepBegan,
     StepEnded,
 )
-from requorum.audit.text import title_of
+from requorum.audit.text import plural, title_of
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import UnreachableHost
-from requorum.plugin.output.layout import plural, sentence, unique
+from requorum.plugin.output.layout import sentence, unique
 from requorum.procedures.registry import Procedures
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6

@@ -13,6 +13,7 @@ from itertools import chain, combinations, groupby, islice, permutations, repeat
 from operator import eq
 
 from requorum import progress
+from requorum.audit.text import plural
 from requorum.backups.key_store import KeyValue, SnapshotStore
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.parsing.utf8 import printable
@@ -51,7 +52,7 @@ class Disagreement:
     def describe(self) -> str:
         """Return a sentence with the number of keys and the first of them."""
         count = len(self.keys)
-        keys = f"{'at least ' * (count >= _LIMIT)}{count:,} key{'s' * (count != 1)}"
+        keys = f"{'at least ' * (count >= _LIMIT)}{plural(count, 'key', grouped=True)}"
         listed = ", ".join(self.names[:_SHOWN]) + " and others" * (count > _SHOWN)
         return f"At the same revision, the databases differ in {keys}: {listed}."
 

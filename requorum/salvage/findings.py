@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from requorum.audit.text import plural
 from requorum.diagnosis.wording import lines
 from requorum.problems import Problem
 from requorum.salvage.advice import RECOVERY, Advice
@@ -147,7 +148,7 @@ def offer(
 
 def offer_instead(what: str, revision: int, key_count: int, command: str) -> str:
     """Return the choice that was not taken, with its command."""
-    keys = f"{key_count:,} key{'s' * (key_count != 1)}"
+    keys = plural(key_count, "key", grouped=True)
     return lines(f"The other choice is {what}, with {keys} at revision {revision}:", f"  {command}")
 
 

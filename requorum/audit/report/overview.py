@@ -9,6 +9,7 @@ from typing import Literal
 from requorum.audit.journal.records import RunOutline
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
+from requorum.audit.text import plural
 from requorum.audit.times import age, between, clock, date_and_clock, duration
 
 
@@ -119,7 +120,7 @@ def _snapshot(report: Report) -> Iterator[Fact]:
             details.append(f"Taken {date_and_clock(snapshot.taken_at)}, {age(seconds)} before this run.")
         if snapshot.has_checksum is False:
             details.append("It has no checksum.")
-        keys = "" if snapshot.keys is None else f", {snapshot.keys:,} key{'' if snapshot.keys == 1 else 's'}"
+        keys = "" if snapshot.keys is None else f", {plural(snapshot.keys, 'key', grouped=True)}"
         yield Fact("Snapshot", f"Revision {snapshot.revision}{keys}", "\n".join(details), "#snapshot", "broad")
 
 

@@ -7,11 +7,11 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from requorum import invocation
-from requorum.audit.text import visible
+from requorum.audit.text import plural, visible
 from requorum.etcd.storage.deletions import DeletionGroup, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.etcd.storage.undelete_choice import choose, find_strangers
-from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
+from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 from requorum.request import UndeleteRequest, quote_key
 from requorum.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 

@@ -116,11 +116,6 @@ def sentence(text: str) -> str:
     return f"{text}."
 
 
-def plural(count: int, noun: str) -> str:
-    """Return ``1 step`` or ``2 steps``."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
 def unique(messages: Iterable[str]) -> tuple[str, ...]:
     """Return the messages in order, without empty ones and repeats."""
     return tuple(dict.fromkeys(message for message in messages if message.strip()))

@@ -21,10 +21,10 @@ from requorum.audit.journal.records import (
     StepEnded,
     WaitBegan,
 )
-from requorum.audit.text import title_of
+from requorum.audit.text import plural, title_of
 from requorum.audit.times import between
 from requorum.engine.roles import CONTROL_NODE
-from requorum.plugin.output.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, status_and_number, wrap
+from requorum.plugin.output.layout import LABEL_WIDTH, WIDTH, is_command, labelled, status_and_number, wrap
 from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.output.screen import Write
 

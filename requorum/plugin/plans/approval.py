@@ -16,11 +16,12 @@ from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import PlanRecorded
 from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import Plan, PlanFileError
+from requorum.audit.text import plural
 from requorum.engine.run import Run
 from requorum.inventory import Inventory
 from requorum.plugin import options
 from requorum.plugin.output.confirm import NotConfirmedError
-from requorum.plugin.output.layout import labelled, plural
+from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write
 from requorum.plugin.plans import differences as plan_differences
 from requorum.plugin.plans.basis import basis_of, placeholders_of, simulated_changes

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from requorum.audit.text import plural
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.coverage import missing_quorum, unreadable_hosts
 from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
-from requorum.plugin.output.layout import plural
 from requorum.plugin.scheduling import readiness
 from requorum.plugin.site import fixtures
 from requorum.plugin.site.nodes import site_of

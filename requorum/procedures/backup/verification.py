@@ -16,7 +16,7 @@ from pathlib import Path, PurePosixPath
 
 from requorum import invocation
 from requorum.audit.integrity.verify import Status
-from requorum.audit.text import size
+from requorum.audit.text import plural, size
 from requorum.backups.catalog import open_backup
 from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
 from requorum.backups.plain_copy import copy_from_backup
@@ -155,7 +155,7 @@ def _status_of(rows: list[Row]) -> Status:
 
 
 def _describe_data(revision: int, keys: int, version: str) -> str:
-    return f"revision {revision}, {keys} key{'' if keys == 1 else 's'}" + (f", etcd {version}" if version else "")
+    return f"revision {revision}, {plural(keys, 'key')}" + (f", etcd {version}" if version else "")
 
 
 def _unreadable(location: Location, error: OSError) -> list[Row]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
-from requorum.audit.text import size
+from requorum.audit.text import plural, size
 from requorum.audit.times import age, date_and_clock, journal_time
 from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.patroni import PatroniPlan
@@ -315,7 +315,7 @@ def _replay_fields(replayed: Replayed | None) -> dict[str, Any]:
 
 def describe_contents(snapshot: Snapshot) -> str:
     """Return the revision and the number of keys."""
-    return f"Revision {snapshot.revision}, {_keys(snapshot.key_count, 'key')}"
+    return f"Revision {snapshot.revision}, {plural(snapshot.key_count, 'key', grouped=True)}"
 
 
 def _snapshot_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
@@ -338,7 +338,7 @@ def _v2_loss(run: Run) -> str:
     snapshot = run.current_diagnosis.snapshot
     saved = snapshot.v2_keys if snapshot else None
     if saved:
-        return f"The backup's {_keys(saved, 'v2 key')} will NOT be restored. {lost}"
+        return f"The backup's {plural(saved, 'v2 key', grouped=True)} will NOT be restored. {lost}"
     if run.inventory.nodes:
         return f"Flannel's network configuration and leases will be LOST if they are in the v2 store. {lost}"
     return "The backup has no v2 keys." if saved == 0 else f"Any v2 keys will be lost. {lost}"
@@ -377,7 +377,3 @@ def _with_age(moment: float) -> str:
     seconds = time.time() - moment
     since = f"{age(max(seconds, 0))} ago" if seconds > -60 else "which is in the future by this machine's clock"
     return f"{date_and_clock(_as_text(moment))}, {since}."
-
-
-def _keys(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"

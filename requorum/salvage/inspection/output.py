@@ -9,7 +9,7 @@ from itertools import count
 from typing import Any
 
 from requorum import invocation
-from requorum.audit.text import size
+from requorum.audit.text import plural, size
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.parsing.urls import without_credentials
@@ -162,13 +162,20 @@ def _contents(one: Inspection) -> Iterator[Row]:
     yield "members", _table(members) or "unknown"
     if db:
         compacted = f", compacted at {db.compact_revision}" if db.compact_revision else ""
-        later = f", and {_count(one.unapplied_writes, 'later write')} in the WAL" if one.unapplied_writes else ""
+        later = (
+            f", and {plural(one.unapplied_writes, 'later write', grouped=True)} in the WAL"
+            if one.unapplied_writes
+            else ""
+        )
         yield "revision", f"{db.revision}{compacted}{later}"
     else:
         yield "revision", "unknown"
     yield "keys", f"{usage.keys:,} in a database of {size(database.size)}" if usage else "unknown"
     if usage:
-        yield "largest", _table([(size(p.size), _count(p.keys, "key"), _key_text(p.text)) for p in usage.largest])
+        yield (
+            "largest",
+            _table([(size(p.size), plural(p.keys, "key", grouped=True), _key_text(p.text)) for p in usage.largest]),
+        )
     if one.stretches:
         ranges = ", ".join(f"{part.first} to {part.last}" for part in one.stretches[:3])
         state = f", committed up to {one.log.commit}" if one.log else " are readable"
@@ -217,10 +224,6 @@ def _unused_name() -> str:
 
 def _argument(path: object) -> str:
     return f"./{path}" if str(path).startswith("-") else str(path)
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
 def _hex(identifier: int) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
+from requorum.audit.text import plural
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.salvage.advice import PathAdvice
 from requorum.salvage.inputs import Input
@@ -25,6 +26,6 @@ def predict_rescue(inputs: Sequence[Input], *, is_asked: bool) -> tuple[list[str
         return [], None
     figures, keys = summarize(chosen.rescue), chosen.key_count
     outcome = "It may lack data, so it needs `--accept-loss`." if losses else "It would lose nothing."
-    headline = f"A salvage would rescue {keys:,} key{'s' * (keys != 1)} at revision {chosen.revision}. {outcome}"
+    headline = f"A salvage would rescue {plural(keys, 'key', grouped=True)} at revision {chosen.revision}. {outcome}"
     fields = {"revision": chosen.revision, "keys": keys, "losses": losses, **asdict(figures)}
     return [headline, *figures.describe()], fields

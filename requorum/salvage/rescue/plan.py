@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from requorum.audit.text import plural
 from requorum.etcd.storage.backend import read_member
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.stretch import Stretch
@@ -172,11 +173,11 @@ def _describe_keys(outcome: Outcome, replay: Replay, trees: list[Tree]) -> Itera
         yield f"Writes of these revisions may be missing: {shown}{more}."
     absent = sum(not one.revision for one in outcome.uncertain)
     if kept := len(outcome.uncertain) - absent:
-        yield f"{_count(kept, 'key')} may be outdated or damaged, or may have been deleted."
+        yield f"{plural(kept, 'key', grouped=True)} may be outdated or damaged, or may have been deleted."
     if absent:
-        yield f"The result lacks {_count(absent, 'key')} that may still have existed."
+        yield f"The result lacks {plural(absent, 'key', grouped=True)} that may still have existed."
     if outcome.estimated:
-        yield f"The revision or version of {_count(outcome.estimated, 'key')} is estimated."
+        yield f"The revision or version of {plural(outcome.estimated, 'key', grouped=True)} is estimated."
     if replay.slack:
         yield "The last revision is estimated."
     for tree in trees:
@@ -193,12 +194,9 @@ def _describe_keys(outcome: Outcome, replay: Replay, trees: list[Tree]) -> Itera
 
 def _describe_state(state: ClusterState, outcome: Outcome) -> Iterator[str]:
     if outcome.new_leases:
-        yield f"{_count(outcome.new_leases, 'lease')} could not be read, and will have a TTL of {LEASE_SECONDS} seconds."
+        leases = plural(outcome.new_leases, "lease", grouped=True)
+        yield f"{leases} could not be read, and will have a TTL of {LEASE_SECONDS} seconds."
     elif b"lease" in state.damaged:
         yield "Leases without keys may be missing."
     if state.damaged & AUTH_BUCKETS:
         yield "Users and roles may be missing or outdated, and deleted ones may have returned."
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'s' * (number != 1)}"
