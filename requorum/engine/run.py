@@ -1,4 +1,4 @@
-"""One run of Requorum: its identity, directory, journal and locks, and the survey and diagnosis that it acts on."""
+"""One run of Requorum: its identity, directory and journal, and the survey and diagnosis that it acts on."""
 
 from __future__ import annotations
 
@@ -7,19 +7,18 @@ import platform
 import secrets
 import socket
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
-from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 from typing import IO, Any, Protocol, TypeVar, runtime_checkable
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
-from requorum.audit.journal.records import INVENTORY_COPY, ChangeEnded, CommandRan, Mode
+from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.decisions import Decisions
@@ -44,14 +43,12 @@ from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Sur
 from requorum.etcd.bump import Bump
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import PATH, Marker, marker_test
+from requorum.facts.marker import Marker
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
-from requorum.remote import lock as hostlock
-from requorum.remote.control_lock import Lock, LockedError
 from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
@@ -164,7 +161,7 @@ class Run:
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None
         self.lock: IO[str] | None = None
-        self._has_all_locks = False
+        self.has_all_locks = False
         self.resources = ByType()
         self._origin = self
         self.surveyed_at = time.monotonic()
@@ -519,83 +516,10 @@ class Run:
         """Return whether this run's controller is still running."""
         return self.controller in (os.getpid(), os.getppid())
 
-    def take_lock(self, *, seconds: float) -> None:
-        """Take the cluster's lock on the control node. Raises LockedError."""
-        self.lock = self._lock().take(f"run {self.name} by {self.operator}, since {self.since}", seconds=seconds)
-
-    def holders(self, breaking: str = "") -> dict[str, list[str]]:
-        """Return the hosts that other runs have locked, by description of the run. The run `breaking` is left out."""
-        found: dict[str, list[str]] = {}
-        for name, facts in self.all_reached.items():
-            if facts.lock.alive and facts.lock.run != breaking and facts.lock.token != self.token:
-                found.setdefault(facts.lock.description, []).append(name)
-        return found
-
-    def locked_by(self, run: str) -> bool:
-        """Return whether the named run holds the lock of any reached host."""
-        return any(facts.lock.alive and facts.lock.run == run for facts in self.all_reached.values())
-
-    def lock_all_hosts(self) -> None:
-        """Lock every reached host, unless this run has done so. Raises LockedError or RemoteError."""
-        if not self._has_all_locks:
-            self.lock_hosts(self.all_reached)
-            self._has_all_locks = True
-
-    def lock_hosts(self, reached: Mapping[str, AnyFacts]) -> None:
-        """Lock these hosts, provided that their locks are as surveyed. Raises LockedError or RemoteError."""
-
-        def take(facts: AnyFacts) -> str:
-            return self.remotes[facts.name].hold(hostlock.claim(self._owner, facts.lock.line))
-
-        with ThreadPoolExecutor(max_workers=max(1, len(reached))) as pool:
-            replies = dict(zip(reached, pool.map(take, reached.values()), strict=True))
-        for name, reply in replies.items():
-            status, _, rest = reply.partition(" ")
-            if status == hostlock.BUSY:
-                raise LockedError(f"Another run is still applying a change on {name}.", "Run the same command again.")
-            if status != hostlock.TAKEN:
-                raise LockedError(
-                    f"The lock on {name} has changed since the survey. It belongs to {hostlock.parse(rest).description}.",
-                    "Run the same command again to repeat the survey.",
-                )
-        self._keep_locks(reached)
-
-    def _keep_locks(self, names: Iterable[str]) -> None:
-        """Reclaim a host's lock after every reconnect, because the process that held it may have ended too."""
-        for name in names:
-            self.remotes[name].keep_lock(partial(self._claim_again, name))
-
-    def _claim_again(self, host: str) -> str:
-        return hostlock.claim_again(self._owner, self.still_active_test(host))
-
-    def still_active_test(self, host: str) -> str:
-        """Return a shell condition that fails if the host's marker shows that another run has ended this recovery.
-
-        A run that was suspended (laptop lid, Ctrl-Z) may wake up to find its work done and the lock cleared by a reboot.
-        The journal shows which markers this run has written and removed, in any of its processes. If there has never been
-        a marker, nothing can be established and the condition fails.
-        """
-        markers = {name: facts.marker.recovery for name, facts in self.reached.items() if facts.marker}
-        for change in (entry.record for entry in self.journal.entries()):
-            if isinstance(change, ChangeEnded) and PATH in (change.writes, change.removes):
-                written = change.writes == PATH and change.result in ("done", "held")
-                markers[change.host] = self.recovery if written else ""
-        if not markers:
-            return "false"
-        return marker_test(markers[host]) if markers.get(host) else "true"
-
-    def share_lock(self) -> None:
-        """Share the controller's lock, in a worker. Raises LockedError."""
-        self.lock = self._lock().share()
-        if self.acts:
-            self._keep_locks(self.all_reached)
-
     @property
-    def _owner(self) -> Owner:
+    def owner(self) -> Owner:
+        """How this run appears in the hosts' locks."""
         return Owner(self.token, self.name, self.operator, self.since)
-
-    def _lock(self) -> Lock:
-        return Lock(self.folder.parent / ".lock")
 
     def close(self) -> None:
         """Close every connection and release the lock."""

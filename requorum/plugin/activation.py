@@ -12,6 +12,7 @@ from pluggy import PluggyTeardownRaisedWarning
 
 from requorum import invocation
 from requorum.audit.journal.records import Mode
+from requorum.engine import locks
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
@@ -60,7 +61,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     wal_cache.inherit(workerinput.pop(WAL_KEY))
     alluredir.take_over(config)
     if run.changes:
-        run.share_lock()
+        locks.share_lock(run)
         for dialler in run.diallers.values():
             dialler.watch()
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))

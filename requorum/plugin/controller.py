@@ -16,9 +16,10 @@ from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
 from requorum.audit.text import visible
 from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine import locks
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.run import Run, new_run
+from requorum.engine.run import new_run
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
@@ -47,7 +48,6 @@ from requorum.procedures import inspection
 from requorum.procedures.base import Procedure
 from requorum.procedures.registry import Procedures
 from requorum.remote import RemoteError
-from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import LockedError
 from requorum.request import Request
 
@@ -156,7 +156,7 @@ class Controller(StepRunner):
         may_change, breaking = run.changes and not option.collectonly, run.request.break_lock
         run.begin(run.request.reason)
         if may_change:
-            run.take_lock(seconds=LOCK_SECONDS)
+            locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
         with reporting_progress(run, self._write, self._status):
             inspection.examine(run, breaking, may_go_ahead=may_change)
@@ -171,11 +171,11 @@ class Controller(StepRunner):
             inspection.record_survey(run)
         self._show_survey()
         if not may_change:
-            for holder, hosts in run.holders().items():
+            for holder, hosts in locks.holders(run).items():
                 self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
         elif run.acts or breaking or self._procedure.terms.is_rollback:  # a run that just began has no marker yet
-            refuse_if_locked(run, breaking)
-            if breaking and not run.locked_by(breaking):
+            locks.refuse_if_locked(run, breaking)
+            if breaking and not locks.locked_by(run, breaking):
                 unlocked = f"No reachable host is locked, by run {breaking} or any other."
                 self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
         if note := untested_version_note(run):
@@ -189,13 +189,13 @@ class Controller(StepRunner):
         if may_change and run.acts:
             self._approval.require(self.sites)
             confirm(run, self._config, self._write)
-            run.lock_all_hosts()
+            locks.lock_all_hosts(run)
             with reporting_progress(run, self._write, self._status):
                 resurvey_if_stale(run, breaking)
             self._approval.require(self.sites)
 
     def _change_early(self, change: EarlyChange, breaking: str) -> None:
-        refuse_if_locked(self.run, breaking)
+        locks.refuse_if_locked(self.run, breaking)
         if (note := untested_version_note(self.run)) and not self.run.request.allow_untested_version:
             raise NotConfirmedError(note, UNTESTED_ADVICE)
         change(self.run, self._config, self._write, breaking)
@@ -474,32 +474,6 @@ class Controller(StepRunner):
         super().pytest_unconfigure()
         if self._refused is not None:
             self._refused.exitstatus = self._last_record.exit
-
-
-def refuse_if_locked(run: Run, breaking: str) -> None:
-    """Raise LockedError if another run holds a host's lock or is applying a change there.
-
-    Args:
-        breaking: the run named by `--break-lock`, whose locks do not count; empty if there is none.
-    """
-    holders = run.holders(breaking)
-    if holders:
-        first = run.all_reached[next(iter(holders.values()))[0]].lock.run
-        lines = [f"Another run is in progress on {', '.join(hosts)}: {holder}." for holder, hosts in holders.items()]
-        if breaking and not run.locked_by(breaking):
-            lines.append(f"Run {breaking}, named by --break-lock, holds no lock.")
-        raise LockedError(
-            "\n".join(lines),
-            "Wait for that run to finish, or stop it with Ctrl-C on its control node.\n"
-            f"Only if that control node is dead, add `--break-lock {first}`.",
-        )
-    busy = [name for name, facts in run.all_reached.items() if facts.lock.busy]
-    if busy:
-        raise LockedError(
-            f"A change started by a killed run is still running on {', '.join(busy)}.",
-            "Wait for it to finish, then run the same command again. To see its process, run this on the host:\n"
-            f"  lslocks -u | grep {hostlock.PATH}",
-        )
 
 
 QUIET_SECONDS = 1.0

@@ -23,6 +23,7 @@ from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hos
 from requorum.diagnosis.keep_stopped import UNFENCED, is_fenceable
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.verdict.diagnose import diagnose
+from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.facts.machine.process import Process
 from requorum.operations.etcd import put_back
@@ -53,7 +54,7 @@ def _confirm_and_lock(
     text = describe(run)
     write(f"\n{text}", "")
     ask(run, config, write, text)
-    run.lock_all_hosts()
+    locks.lock_all_hosts(run)
     if time.monotonic() - run.surveyed_at > FRESH_SECONDS:
         inspection.examine(run, breaking)
         if describe(run) != text:

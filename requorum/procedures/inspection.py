@@ -12,6 +12,7 @@ from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_alarm
 from requorum.diagnosis.remembered import recall_decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import as_sentence, lines
+from requorum.engine import locks
 from requorum.engine.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
@@ -70,7 +71,7 @@ def _survey_until_settled(run: Run, breaking: str, may_go_ahead: bool) -> tuple[
 def _try_out(run: Run) -> bool:
     """Let the procedures work on copies, and return whether the verdict is out of date."""
     # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
-    may_lock = run.lock is not None and not run.holders() and not check_reports(run)
+    may_lock = run.lock is not None and not locks.holders(run) and not check_reports(run)
     if run.mode != "recovery" or not may_lock or not run.acts:
         return False
     results = [procedure.try_out() for procedure in Procedures(run).all]
@@ -137,7 +138,7 @@ def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> Reprovision
 def _seconds_to_wait(run: Run, breaking: str) -> float:
     return max(
         SETTLE_SECONDS if run.current_diagnosis.settling else 0.0,
-        LOCKED_SECONDS if run.changes and run.holders(breaking) else 0.0,
+        LOCKED_SECONDS if run.changes and locks.holders(run, breaking) else 0.0,
         BUSY_SECONDS if run.changes and any(facts.lock.busy for facts in run.all_reached.values()) else 0.0,
     )
 

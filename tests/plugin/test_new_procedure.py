@@ -87,6 +87,7 @@ def test_write_marker(etcd, cluster):
 FAKE_HOSTS = """
 from alarm import ClearAlarm
 from requorum import bundle
+from requorum.engine import locks
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.facts import marker
 from requorum.procedures import registry
@@ -114,7 +115,7 @@ def never_connect(remote):
 
 Run.inspect_hosts = lambda run: setattr(run, "survey", builders.survey(*map(fake_host, range(3))))
 registry.FOLLOW_UPS.remove(registry.add_patroni)
-Run.lock_hosts = lambda run, reached: None
+locks.lock_hosts = lambda run, reached: None
 LoginCheck.run = lambda check: (False, [])
 Remote._connected, Remote.run = never_connect, lambda remote, script, **options: Result(script, 0, "", "", 0)
 Cluster.diagnose_again = lambda cluster: Diagnosis(Verdict.HEALTHY, (), members=builders.names(0, 1, 2))

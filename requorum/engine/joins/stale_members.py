@@ -19,6 +19,7 @@ from requorum import invocation
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unreachable import Survey, likely_urls
+from requorum.engine import locks
 from requorum.engine.comparisons.hashes import COMPACTED, DatabaseFile, has_same_hash, page_bounds, require_revision
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
@@ -240,7 +241,7 @@ def _lock(run: Run, facts: HostFacts) -> None:
     found, advice = f"a lock held by {facts.lock.description}", "Wait until that run has ended, then rerun."
     if not facts.lock.alive:
         try:
-            return run.lock_hosts({facts.name: facts})
+            return locks.lock_hosts(run, {facts.name: facts})
         except LockedError as error:
             found, advice = str(error), error.advice
     raise RemoteError(facts.name, expected="a host that is not locked", found=found, advice=advice)

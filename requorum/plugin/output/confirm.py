@@ -10,6 +10,7 @@ import pytest
 
 from requorum import invocation
 from requorum.audit.journal.records import CONFIRMATION, Confirmed
+from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.pytest_output import uncaptured
@@ -85,7 +86,7 @@ def _items(run: Run) -> Iterator[Item]:
 
 def _broken_locks(run: Run) -> Iterator[Item]:
     """Yield the locks that `--break-lock` breaks. Any other lock has already made the run refuse."""
-    for holder, hosts in run.holders().items():
+    for holder, hosts in locks.holders(run).items():
         yield "Unlock", (f"{', '.join(hosts)}. The lock of {holder} will be broken.")
 
 

@@ -10,6 +10,7 @@ from textwrap import indent
 
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import Routine
+from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import has_restored_data
@@ -83,7 +84,7 @@ def describe_wait(run: Run, began: float, now: float) -> list[str]:
         what = "the members to elect a leader"
     elif run.changes and (busy := [name for name, facts in run.all_reached.items() if facts.lock.busy]):
         what = f"another run's change on {', '.join(busy)} to finish"
-    elif run.changes and (locked := [name for names in run.holders().values() for name in names]):
+    elif run.changes and (locked := [name for names in locks.holders(run).values() for name in names]):
         what = f"another run to unlock {', '.join(locked)}"
     else:
         what = "the survey to finish"

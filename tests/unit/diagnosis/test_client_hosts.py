@@ -19,6 +19,7 @@ from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.preflight.hosts import not_root
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.locks import refuse_if_locked
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_host
 from requorum.engine.survey.surveyor import ClientHostSurveyor
@@ -37,7 +38,6 @@ from requorum.platforms.openshift import operations as master_operations
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.fixture import Masters as MastersFixture
 from requorum.platforms.registry import platforms_for
-from requorum.plugin.controller import refuse_if_locked
 from requorum.procedures.abort.rules import plan_rollback
 from requorum.remote import Output
 from requorum.remote.control_lock import LockedError

@@ -12,11 +12,12 @@ from requorum.audit.journal.records import ChangeEnded, ChangeResult, VerdictGiv
 from requorum.changes import Change
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine import locks
+from requorum.engine.locks import refuse_if_locked
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import PATH, marker_test
 from requorum.platforms.registry import platforms_for
-from requorum.plugin.controller import refuse_if_locked
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.remote.control_lock import LockedError
@@ -28,10 +29,10 @@ HELD = HostLock("aaa 7 9 2026-11-05T03:00:00Z r1 ada@desk", alive=True, busy=Fal
 OTHER = HostLock("bbb 8 9 2026-11-05T03:01:00Z r2 bob@desk", alive=True, busy=False)
 
 
-def run_with(tmp_path: Path, *locks: HostLock) -> Run:
+def run_with(tmp_path: Path, *held: HostLock) -> Run:
     run = Run("recovery", inventory(), tmp_path, "r3", "eve@desk", 1, ())
     hosts: list[HostFacts] = [leaderless(0), emptied(1)]
-    found = [replace(facts, lock=lock) for facts, lock in zip(hosts, locks, strict=True)]
+    found = [replace(facts, lock=lock) for facts, lock in zip(hosts, held, strict=True)]
     run.survey = survey(*found, unreachable(2))
     return run
 
@@ -68,14 +69,14 @@ def test_break_lock_with_the_wrong_run_breaks_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("lock", "held"), [(HELD, True), (replace(HELD, alive=False), False), (FREE, False)])
 def test_locked_by(tmp_path: Path, lock: HostLock, held: bool) -> None:
-    assert run_with(tmp_path, FREE, lock).locked_by("r1") == held
+    assert locks.locked_by(run_with(tmp_path, FREE, lock), "r1") == held
 
 
 def test_own_lock_is_not_another_runs(tmp_path: Path) -> None:
     """A run surveys again after it has taken the locks."""
     run = run_with(tmp_path, HELD, FREE)
     run.token = HELD.token
-    assert run.holders() == {}
+    assert locks.holders(run) == {}
 
 
 def test_lock_cleared_by_a_reboot_is_reclaimed_only_while_the_marker_is_ours(tmp_path: Path) -> None:
@@ -90,7 +91,7 @@ def test_lock_cleared_by_a_reboot_is_reclaimed_only_while_the_marker_is_ours(tmp
         path.unlink(missing_ok=True)
         if text is not None:
             path.write_text(text, encoding="utf-8")
-        script = run.still_active_test(name(host)).replace(PATH, str(path))
+        script = locks.still_active_test(run, name(host)).replace(PATH, str(path))
         return LocalShell().run(script, seconds=10).exit == 0
 
     def record(change: Change, result: ChangeResult = "done") -> None:
@@ -115,8 +116,8 @@ def test_abort_reclaims_a_lock_if_the_surveyed_marker_is_still_there(tmp_path: P
     run = run_with(tmp_path, FREE, FREE)
     run.survey = survey(replace(leaderless(0), marker=recovery_marker()), emptied(1), unreachable(2))
     run.begin()
-    assert run.still_active_test(name(0)) == marker_test(recovery_marker().recovery)
-    assert run.still_active_test(name(1)) == "true"
+    assert locks.still_active_test(run, name(0)) == marker_test(recovery_marker().recovery)
+    assert locks.still_active_test(run, name(1)) == "true"
 
 
 def test_lock_whose_holder_has_ended_is_free(tmp_path: Path) -> None:

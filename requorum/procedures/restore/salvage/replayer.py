@@ -12,6 +12,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from requorum.backups.snapshot_file import SnapshotError
+from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
@@ -85,7 +86,7 @@ class Replayer:
         if pending is None or not isinstance(predicted, Snapshot):
             return False
         sources, chosen, asked = pending
-        self._run.lock_all_hosts()
+        locks.lock_all_hosts(self._run)
         try:
             result = self._replay(chosen, find_writer(chosen, sources.provider))
         except SnapshotError as error:

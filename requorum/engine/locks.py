@@ -1,0 +1,116 @@
+"""The locks that keep two runs from changing one cluster: one on the control node, and one on each host."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from requorum.audit.journal.records import ChangeEnded
+from requorum.engine.run import Run
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.marker import PATH, marker_test
+from requorum.remote import lock as hostlock
+from requorum.remote.control_lock import Lock, LockedError
+
+
+def take_lock(run: Run, *, seconds: float) -> None:
+    """Take the cluster's lock on the control node. Raises LockedError."""
+    holder = f"run {run.name} by {run.operator}, since {run.since}"
+    run.lock = Lock(run.folder.parent / ".lock").take(holder, seconds=seconds)
+
+
+def share_lock(run: Run) -> None:
+    """Share the controller's lock, in a worker. Raises LockedError."""
+    run.lock = Lock(run.folder.parent / ".lock").share()
+    if run.acts:
+        _keep_locks(run, run.all_reached)
+
+
+def holders(run: Run, breaking: str = "") -> dict[str, list[str]]:
+    """Return the hosts that other runs have locked, by description of the run. The run `breaking` is left out."""
+    found: dict[str, list[str]] = {}
+    for name, facts in run.all_reached.items():
+        if facts.lock.alive and facts.lock.run != breaking and facts.lock.token != run.token:
+            found.setdefault(facts.lock.description, []).append(name)
+    return found
+
+
+def locked_by(run: Run, name: str) -> bool:
+    """Return whether the named run holds the lock of any reached host."""
+    return any(facts.lock.alive and facts.lock.run == name for facts in run.all_reached.values())
+
+
+def refuse_if_locked(run: Run, breaking: str) -> None:
+    """Raise LockedError if another run holds a host's lock or is applying a change there. `breaking` is as in `holders`."""
+    if others := holders(run, breaking):
+        first = run.all_reached[next(iter(others.values()))[0]].lock.run
+        lines = [f"Another run is in progress on {', '.join(hosts)}: {holder}." for holder, hosts in others.items()]
+        if breaking and not locked_by(run, breaking):
+            lines.append(f"Run {breaking}, named by --break-lock, holds no lock.")
+        raise LockedError(
+            "\n".join(lines),
+            "Wait for that run to finish, or stop it with Ctrl-C on its control node.\n"
+            f"Only if that control node is dead, add `--break-lock {first}`.",
+        )
+    busy = [name for name, facts in run.all_reached.items() if facts.lock.busy]
+    if busy:
+        raise LockedError(
+            f"A change started by a killed run is still running on {', '.join(busy)}.",
+            "Wait for it to finish, then run the same command again. To see its process, run this on the host:\n"
+            f"  lslocks -u | grep {hostlock.PATH}",
+        )
+
+
+def lock_all_hosts(run: Run) -> None:
+    """Lock every reached host, unless this run has done so. Raises LockedError or RemoteError."""
+    if not run.has_all_locks:
+        lock_hosts(run, run.all_reached)
+        run.has_all_locks = True
+
+
+def lock_hosts(run: Run, reached: Mapping[str, AnyFacts]) -> None:
+    """Lock these hosts, provided that their locks are as surveyed. Raises LockedError or RemoteError."""
+
+    def take(facts: AnyFacts) -> str:
+        return run.remotes[facts.name].hold(hostlock.claim(run.owner, facts.lock.line))
+
+    with ThreadPoolExecutor(max_workers=max(1, len(reached))) as pool:
+        replies = dict(zip(reached, pool.map(take, reached.values()), strict=True))
+    for name, reply in replies.items():
+        status, _, rest = reply.partition(" ")
+        if status == hostlock.BUSY:
+            raise LockedError(f"Another run is still applying a change on {name}.", "Run the same command again.")
+        if status != hostlock.TAKEN:
+            raise LockedError(
+                f"The lock on {name} has changed since the survey. It belongs to {hostlock.parse(rest).description}.",
+                "Run the same command again to repeat the survey.",
+            )
+    _keep_locks(run, reached)
+
+
+def _keep_locks(run: Run, names: Iterable[str]) -> None:
+    """Reclaim a host's lock after every reconnect, because the process that held it may have ended too."""
+
+    def claim_again(host: str) -> str:
+        return hostlock.claim_again(run.owner, still_active_test(run, host))
+
+    for name in names:
+        run.remotes[name].keep_lock(partial(claim_again, name))
+
+
+def still_active_test(run: Run, host: str) -> str:
+    """Return a shell condition that fails if the host's marker shows that another run has ended this recovery.
+
+    A run that was suspended (laptop lid, Ctrl-Z) may wake up to find its work done and the lock cleared by a reboot.
+    The journal shows which markers this run has written and removed, in any of its processes. If there has never been
+    a marker, nothing can be established and the condition fails.
+    """
+    markers = {name: facts.marker.recovery for name, facts in run.reached.items() if facts.marker}
+    for change in (entry.record for entry in run.journal.entries()):
+        if isinstance(change, ChangeEnded) and PATH in (change.writes, change.removes):
+            written = change.writes == PATH and change.result in ("done", "held")
+            markers[change.host] = run.recovery if written else ""
+    if not markers:
+        return "false"
+    return marker_test(markers[host]) if markers.get(host) else "true"
