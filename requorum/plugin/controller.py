@@ -152,35 +152,16 @@ class Controller(StepRunner):
         )
 
     def _prepare(self) -> None:
-        run, option = self.run, self._config.option
-        may_change, breaking = run.changes and not option.collectonly, run.request.break_lock
+        run = self.run
+        may_change = run.changes and not self._config.option.collectonly
         run.begin(run.request.reason)
         if may_change:
             locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
-        with reporting_progress(run, self._write, self._status):
-            inspection.examine(run, breaking, may_go_ahead=may_change)
-            if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
-                inspection.examine(run, breaking)
-        try:
-            if may_change and not run.request.undelete and early_changes.find_sources(run):
-                self._change_early(early_changes.put_data_back, breaking)
-            if may_change and early_changes.find_unfenced(run):
-                self._change_early(early_changes.fence_hosts, breaking)
-        finally:
-            inspection.record_survey(run)
+        self._examine(may_change=may_change)
         self._show_survey()
-        if not may_change:
-            for holder, hosts in locks.holders(run).items():
-                self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
-        elif run.acts or breaking or self._procedure.terms.is_rollback:  # a run that just began has no marker yet
-            locks.refuse_if_locked(run, breaking)
-            if breaking and not locks.locked_by(run, breaking):
-                unlocked = f"No reachable host is locked, by run {breaking} or any other."
-                self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
-        if note := untested_version_note(run):
-            if may_change and run.acts and not run.request.allow_untested_version:
-                raise NotConfirmedError(note, UNTESTED_ADVICE)
+        self._check_locks(may_change=may_change)
+        if note := self._check_version(will_change=may_change and run.acts):
             needs = () if run.request.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
             self._write(labelled("untested", note, *needs), "bold")
         if self.mode == "plan" and run.acts:
@@ -191,16 +172,48 @@ class Controller(StepRunner):
             confirm(run, self._config, self._write)
             locks.lock_all_hosts(run)
             with reporting_progress(run, self._write, self._status):
-                resurvey_if_stale(run, breaking)
+                resurvey_if_stale(run)
             self._approval.require(self.sites)
 
-    def _change_early(self, change: EarlyChange, breaking: str) -> None:
-        locks.refuse_if_locked(self.run, breaking)
-        if (note := untested_version_note(self.run)) and not self.run.request.allow_untested_version:
-            raise NotConfirmedError(note, UNTESTED_ADVICE)
-        change(self.run, self._config, self._write, breaking)
+    def _examine(self, *, may_change: bool) -> None:
+        """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""
+        run = self.run
+        with reporting_progress(run, self._write, self._status):
+            inspection.examine(run, may_go_ahead=may_change)
+            if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
+                inspection.examine(run)
+        try:
+            if may_change and not run.request.undelete and early_changes.find_sources(run):
+                self._change_early(early_changes.put_data_back)
+            if may_change and early_changes.find_unfenced(run):
+                self._change_early(early_changes.fence_hosts)
+        finally:
+            inspection.record_survey(run)
+
+    def _change_early(self, change: EarlyChange) -> None:
+        locks.refuse_if_locked(self.run, self.run.request.break_lock)
+        self._check_version(will_change=True)
+        change(self.run, self._config, self._write)
         with reporting_progress(self.run, self._write, self._status):
-            inspection.examine(self.run, breaking)
+            inspection.examine(self.run)
+
+    def _check_locks(self, *, may_change: bool) -> None:
+        run, breaking = self.run, self.run.request.break_lock
+        if not may_change:
+            for holder, hosts in locks.holders(run).items():
+                self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
+        elif run.acts or breaking or self._procedure.terms.is_rollback:  # a run that just began has no marker yet
+            locks.refuse_if_locked(run, breaking)
+            if breaking and not locks.locked_by(run, breaking):
+                unlocked = f"No reachable host is locked, by run {breaking} or any other."
+                self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
+
+    def _check_version(self, *, will_change: bool) -> str:
+        """Return the note on an untested version of etcd. Raises NotConfirmedError if that version forbids a change."""
+        note = untested_version_note(self.run)
+        if note and will_change and not self.run.request.allow_untested_version:
+            raise NotConfirmedError(note, UNTESTED_ADVICE)
+        return note
 
     def _show_survey(self) -> None:
         has_failure_blocks = not self._config.option.collectonly
@@ -268,11 +281,12 @@ class Controller(StepRunner):
                 raise
             if not self._journal_error_shown:
                 lost = f"The results from {step_id(nodeid)} ({how}) onwards are missing from the journal."
-                self._write(labelled("error", lost, *self._unshown(error)), "failed")
+                self._write_error(lost, error)
             self._journal_error_shown = True
 
-    def _unshown(self, error: Exception) -> list[str]:
-        return [] if self._screen.is_shown(str(error)) else [str(error)]
+    def _write_error(self, text: str, error: Exception) -> None:
+        cause = [] if self._screen.is_shown(str(error)) else [str(error)]
+        self._write(labelled("error", text, *cause), "failed")
 
     def interrupt(self) -> None:
         """Mark the run as interrupted, and ignore further signals: a second Ctrl-C would lose the report."""
@@ -326,7 +340,7 @@ class Controller(StepRunner):
                     changed = end.reason if end else "The journal has no result for this step."
             except JournalError as error:
                 lost = f"The interruption of {step} is missing from the journal."
-                self._write(labelled("error", lost, *self._unshown(error)), "failed")
+                self._write_error(lost, error)
                 continue
             report.longrepr = visible(failure_block(f"Interrupted: {why}.", changed=changed))
 
@@ -357,7 +371,7 @@ class Controller(StepRunner):
                         return diagnosis
                     time.sleep(0.5)
         except (RemoteError, JournalError) as error:
-            self._write(labelled("error", "The final survey failed.", *self._unshown(error)), "failed")
+            self._write_error("The final survey failed.", error)
             return None
         except KeyboardInterrupt:
             # pytest no longer handles it at this point: the run would end in a traceback, without its last record.
@@ -377,7 +391,7 @@ class Controller(StepRunner):
         try:
             self.run.journal.add(self._last_record)
         except JournalError as error:
-            self._write(labelled("error", "The outcome is missing from the journal.", *self._unshown(error)), "failed")
+            self._write_error("The outcome is missing from the journal.", error)
         if self._follower is not None:
             self._follower.stop()
         if not self._config.option.collectonly:

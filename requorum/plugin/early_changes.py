@@ -36,7 +36,7 @@ from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.procedures.registry import means_of
 
-EarlyChange = Callable[[Run, pytest.Config, Write, str], None]
+EarlyChange = Callable[[Run, pytest.Config, Write], None]
 
 
 class EarlyChangeError(Exception):
@@ -47,16 +47,14 @@ class EarlyChangeError(Exception):
         self.advice = advice
 
 
-def _confirm_and_lock(
-    run: Run, config: pytest.Config, write: Write, breaking: str, describe: Callable[[Run], str]
-) -> None:
+def _confirm_and_lock(run: Run, config: pytest.Config, write: Write, describe: Callable[[Run], str]) -> None:
     """Have a description confirmed, lock the hosts, and verify that it still holds."""
     text = describe(run)
     write(f"\n{text}", "")
     ask(run, config, write, text)
     locks.lock_all_hosts(run)
     if time.monotonic() - run.surveyed_at > FRESH_SECONDS:
-        inspection.examine(run, breaking)
+        inspection.examine(run)
         if describe(run) != text:
             raise NotConfirmedError("The cluster has changed since you confirmed.", RERUN)
 
@@ -98,9 +96,9 @@ def _has_undecided_clusters(run: Run) -> bool:
     return has_several and bool(select_history(run.inventory, reached, means_of(run)).problems)
 
 
-def put_data_back(run: Run, config: pytest.Config, write: Write, breaking: str) -> None:
+def put_data_back(run: Run, config: pytest.Config, write: Write) -> None:
     """Confirm, lock the hosts and put the files back. Raises NotConfirmedError, LockedError and EarlyChangeError."""
-    _confirm_and_lock(run, config, write, breaking, _describe_put_back)
+    _confirm_and_lock(run, config, write, _describe_put_back)
     changes = {name: put_back(run.reached[name], source, run.name) for name, source in find_sources(run).items()}
     if errors := _apply_on_hosts(run, "put_back", 9, "Put the member's data back", changes):
         text = "\n".join(f"The data of {name} could not be put back: {error}" for name, error in errors.items())
@@ -147,9 +145,9 @@ def find_unfenced(run: Run) -> dict[str, Problem]:
     return {one.host: one for one in shown if one.code in UNFENCED and is_fenceable(run.reached[one.host])}
 
 
-def fence_hosts(run: Run, config: pytest.Config, write: Write, breaking: str) -> None:
+def fence_hosts(run: Run, config: pytest.Config, write: Write) -> None:
     """Confirm, lock the hosts and fence them. Raises NotConfirmedError, LockedError and EarlyChangeError."""
-    _confirm_and_lock(run, config, write, breaking, _describe_fence)
+    _confirm_and_lock(run, config, write, _describe_fence)
     changes = {name: fence_host(run.reached[name]) for name in find_unfenced(run)}
     if errors := _apply_on_hosts(run, "early_fence", 9.5, "Fence the emptied or removed member", changes):
         text = "\n".join(f"{name} could not be fenced: {error}" for name, error in errors.items())

@@ -33,17 +33,17 @@ SETTLE_SECONDS = 15.0
 """How long the survey waits for running members to elect a leader: several election timeouts."""
 
 
-def examine(run: Run, breaking: str = "", *, may_go_ahead: bool = False) -> None:
+def examine(run: Run, *, may_go_ahead: bool = False) -> None:
     """Survey every host and diagnose the cluster. If the members may be electing a leader, wait for that.
 
     A run that changes hosts also waits for other runs to stop changing them, because its survey would be out of date.
-    It does not wait for the run named in `breaking`, whose lock it is about to break.
+    It does not wait for the run that `--break-lock` names, whose lock it is about to break.
 
     With `may_go_ahead`, the hosts that are declared lost may still be being dialled afterwards. See `_can_go_ahead`.
     """
     for procedure in Procedures(run).all:
         procedure.prepare()
-    notes = _survey_until_settled(run, breaking, may_go_ahead)
+    notes = _survey_until_settled(run, may_go_ahead)
     verdict = give_verdict(run) if _try_out(run) else run.current_diagnosis
     for platform in run.platforms:
         if (state := platform.read_local(run)) is not None:
@@ -53,7 +53,7 @@ def examine(run: Run, breaking: str = "", *, may_go_ahead: bool = False) -> None
         run.make_model()
 
 
-def _survey_until_settled(run: Run, breaking: str, may_go_ahead: bool) -> tuple[str, ...]:
+def _survey_until_settled(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     """Return the notes of the last survey. The run gets each survey's verdict, to report if it ends before the decision."""
     began = time.monotonic()
     while True:
@@ -63,7 +63,7 @@ def _survey_until_settled(run: Run, breaking: str, may_go_ahead: bool) -> tuple[
             may_go_ahead = False
             continue
         run.surveyed_at = time.monotonic()
-        if run.surveyed_at - began >= _seconds_to_wait(run, breaking):
+        if run.surveyed_at - began >= _seconds_to_wait(run):
             return notes
         time.sleep(0.5)
 
@@ -135,10 +135,10 @@ def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> Reprovision
     return ReprovisionedError(first.host, expected=first.expected, found=first.found, advice=advice)
 
 
-def _seconds_to_wait(run: Run, breaking: str) -> float:
+def _seconds_to_wait(run: Run) -> float:
     return max(
         SETTLE_SECONDS if run.current_diagnosis.settling else 0.0,
-        LOCKED_SECONDS if run.changes and locks.holders(run, breaking) else 0.0,
+        LOCKED_SECONDS if run.changes and locks.holders(run, run.request.break_lock) else 0.0,
         BUSY_SECONDS if run.changes and any(facts.lock.busy for facts in run.all_reached.values()) else 0.0,
     )
 

@@ -60,7 +60,7 @@ PENDING = {}
 REMEDY = "Mount the data volume on b:\\nmount -o ro,noatime /dev/mapper/a-volume-group-with-a-long-name-etcd--data /var/lib/etcd"
 
 
-def fake_survey(run, breaking="", **_):
+def fake_survey(run, **_):
     verdict = Verdict(os.environ.get("VERDICT", "lost"))
     run.model = Model(dict.fromkeys("abc")) if run.mode == "plan" else None
     run.survey, run.recovery = {}, run.name

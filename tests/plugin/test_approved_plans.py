@@ -135,7 +135,7 @@ def test_a_change_while_the_prompt_waits_is_refused(project: Project) -> None:
     with (project.folder / "conftest.py").open("a") as conftest:
         conftest.write(
             "from requorum.plugin.output import confirm\nconfirm.FRESH_SECONDS = 0\n"
-            "def timed_survey(run, breaking='', **_):\n    fake_survey(run)\n    run.surveyed_at = time.monotonic()\n"
+            "def timed_survey(run, **_):\n    fake_survey(run)\n    run.surveyed_at = time.monotonic()\n"
             "inspection.examine = timed_survey\n"
         )
     with project.at_prompt(f"--plan-file={plan}") as (started, type_in):

@@ -18,7 +18,7 @@ from tests.unit import builders
 from tests.unit.platforms.kubernetes.test_steps import stacked
 
 
-def kubernetes_survey(run, breaking="", **_):
+def kubernetes_survey(run, **_):
     fake_survey(run)
     copies = {"b": os.environ["FAULTS"].count("copy") * ("/etc/kubernetes/manifests/api.bak",)}
     run.survey = {

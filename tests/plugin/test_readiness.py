@@ -12,7 +12,7 @@ SURVEY = """
 from tests.unit import builders
 
 
-def healthy_survey(run, breaking="", **_):
+def healthy_survey(run, **_):
     fake_survey(run)
     run.survey = {name: replace(builders.healthy(number), name=name) for number, name in enumerate("abc")}
     run.diagnosis = replace(run.diagnosis, members=("a", "b", "c"), others=(), joiners=())

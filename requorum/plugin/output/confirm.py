@@ -147,7 +147,7 @@ def _confirmed_command(cluster: str) -> str:
     return invocation.repeated([*words[:end], "--confirm", cluster, *words[end:]])
 
 
-def resurvey_if_stale(run: Run, breaking: str) -> None:
+def resurvey_if_stale(run: Run) -> None:
     """Survey again if the confirmed survey may be out of date. Call this while holding the hosts' locks.
 
     The operator may have taken a long time to confirm. Or another run may have lost its connections and continued under
@@ -161,7 +161,7 @@ def resurvey_if_stale(run: Run, breaking: str) -> None:
     if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
         return
     confirmed, recovery = _binding_consequences(run), run.recovery
-    inspection.examine(run, breaking, may_go_ahead=True)
+    inspection.examine(run, may_go_ahead=True)
     inspection.record_verdict(run)
     current = _binding_consequences(run)
     if current == confirmed and run.acts and run.recovery == recovery:

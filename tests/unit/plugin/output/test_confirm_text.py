@@ -98,7 +98,7 @@ class FakeRun(Run):
     later: tuple[HostFacts | UnreachableHost, ...]
     surveys = 0
 
-    def examine(self, breaking: str = "") -> None:
+    def examine(self) -> None:
         self.surveys += 1
         self.set_survey(*self.later)
 
@@ -110,7 +110,7 @@ class FakeRun(Run):
 
 @pytest.fixture(autouse=True)
 def _fake_surveys(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inspection, "examine", lambda run, breaking, may_go_ahead: FakeRun.examine(run, breaking))
+    monkeypatch.setattr(inspection, "examine", lambda run, may_go_ahead: FakeRun.examine(run))
 
 
 def confirmed_run(
@@ -124,7 +124,7 @@ def confirmed_run(
 
 def test_a_fresh_survey_is_not_repeated(tmp_path: Path) -> None:
     run = confirmed_run(tmp_path, *LOST, later=LOST)
-    resurvey_if_stale(run, "")
+    resurvey_if_stale(run)
     assert run.surveys == 0
 
 
@@ -132,7 +132,7 @@ def test_a_stale_survey_is_repeated_after_the_confirmation(tmp_path: Path, monke
     """The name may be typed an hour later. If members have come back, fencing them could cost the quorum."""
     monkeypatch.setattr(confirm, "FRESH_SECONDS", -1.0)
     run = confirmed_run(tmp_path, *LOST, later=LOST)
-    resurvey_if_stale(run, "")
+    resurvey_if_stale(run)
     assert run.surveys == 1
     assert [one.verdict for one in verdicts(run)] == ["lost"]
     both = members(*THREE)
@@ -140,7 +140,7 @@ def test_a_stale_survey_is_repeated_after_the_confirmation(tmp_path: Path, monke
     with pytest.raises(
         NotConfirmedError, match=r"has changed since you confirmed\.\nThe verdict is now degraded\."
     ) as refused:
-        resurvey_if_stale(run, "")
+        resurvey_if_stale(run)
     assert refused.value.advice == "Run the same command again. It will survey the hosts and ask again."
 
 
@@ -158,9 +158,9 @@ def test_an_abandoned_lock_causes_another_survey(tmp_path: Path) -> None:
         emptied(2, marker=recovery_marker()),
     )
     with pytest.raises(NotConfirmedError, match="now unfinished.\nRecovery 20261105-0300 is now in progress"):
-        resurvey_if_stale(confirmed_run(tmp_path, *seen, later=joined), "")
+        resurvey_if_stale(confirmed_run(tmp_path, *seen, later=joined))
     run = confirmed_run(tmp_path, *seen, later=seen)
-    resurvey_if_stale(run, "")
+    resurvey_if_stale(run)
     assert run.surveys == 1
 
 
@@ -173,7 +173,7 @@ def test_a_different_ssh_error_does_not_void_the_confirmation(tmp_path: Path) ->
     run.set_survey(*marked, unreachable(2))
     assert run.acts
     run.later = (*marked, replace(unreachable(2), reason="no answer from 10.0.0.12 port 22 in 10 s"))
-    resurvey_if_stale(run, "")
+    resurvey_if_stale(run)
     assert run.surveys == 1
 
 
@@ -181,7 +181,7 @@ def test_a_recovery_that_started_meanwhile_voids_the_confirmation(tmp_path: Path
     seen = tuple(replace(facts, lock=DEAD) for facts in LOST)
     marked = tuple(replace(facts, marker=recovery_marker()) for facts in LOST)
     with pytest.raises(NotConfirmedError, match="Recovery 20261105-0300 is now in progress"):
-        resurvey_if_stale(confirmed_run(tmp_path, *seen, later=marked), "")
+        resurvey_if_stale(confirmed_run(tmp_path, *seen, later=marked))
 
 
 def item(text: str, label: str) -> str:

@@ -109,11 +109,11 @@ def test_only_another_snapshot_voids_the_confirmation(
     found = with_snapshot(run.current_diagnosis, later)
     monkeypatch.setattr(inspection, "examine", lambda *_, **__: setattr(run, "diagnosis", found))
     if is_same:
-        resurvey_if_stale(run, "")
+        resurvey_if_stale(run)
         assert run.current_diagnosis.snapshot is later
     else:
         with pytest.raises(NotConfirmedError, match="cdcdcd"):
-            resurvey_if_stale(run, "")
+            resurvey_if_stale(run)
 
 
 def test_the_survey_shows_the_snapshot_and_its_notes(tmp_path: Path) -> None:
