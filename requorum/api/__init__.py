@@ -141,6 +141,7 @@ from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.procedures.registry import uncorrected
+from requorum.procedures.repair import Repairable
 from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
 from requorum.procedures.restore.preflight import check_restorable
 from requorum.procedures.restore.snapshots.trial import distribute_snapshot
@@ -312,7 +313,7 @@ def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -
     else:
         return []
     return [
-        *diagnosis.repairable,
+        *diagnosis.plan(Repairable).faults,
         Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(diagnosis.advice)),
     ]
 

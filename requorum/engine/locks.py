@@ -37,7 +37,6 @@ def holders(run: Run, breaking: str = "") -> dict[str, list[str]]:
 
 
 def locked_by(run: Run, name: str) -> bool:
-    """Return whether the named run holds the lock of any reached host."""
     return any(facts.lock.alive and facts.lock.run == name for facts in run.all_reached.values())
 
 

@@ -10,11 +10,11 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from datetime import datetime, timezone
 from importlib.metadata import version
 from pathlib import Path
-from typing import IO, Any, Protocol, TypeVar, runtime_checkable
+from typing import IO, Any, TypeVar
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
@@ -33,7 +33,6 @@ from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.by_type import ByType
 from requorum.engine.comparisons.members import compare_members
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
@@ -55,24 +54,6 @@ from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
 from requorum.request import Request
 
-_PER_PROCESS = (
-    "journal",
-    "diallers",
-    "_awaited",
-    "remotes",
-    "surveyor",
-    "client_host_surveyor",
-    "model",
-    "lock",
-    "_step",
-    "_running",
-    "_roles",
-    "resources",
-    "_origin",
-)
-"""The attributes of a Run that are not sent to workers. Each process creates its own."""
-
-
 T = TypeVar("T")
 
 
@@ -83,12 +64,18 @@ class Login:
     auth_enabled: bool = False
 
 
-@runtime_checkable
-class Resource(Protocol):
-    """Something that a procedure keeps open until the run ends."""
+class ByType:
+    """Holds at most one value of each type, for procedures and platforms whose types the engine does not know."""
 
-    def close(self) -> None:
-        """Release it."""
+    def __init__(self) -> None:
+        self.by_type: dict[type, Any] = {}
+
+    def get(self, kind: type[T]) -> T | None:
+        return self.by_type.get(kind)
+
+    def put(self, value: T) -> T:
+        self.by_type[type(value)] = value
+        return value
 
 
 @dataclass
@@ -167,8 +154,8 @@ class Run:
         self.surveyed_at = time.monotonic()
 
     def __getstate__(self) -> dict[str, Any]:
-        """Return what a worker needs. It opens its own connections, journal and lock."""
-        shared = {key: value for key, value in self.__dict__.items() if key not in _PER_PROCESS}
+        """Return what a worker needs: the fields. It opens its own connections, journal and lock."""
+        shared = {one.name: getattr(self, one.name) for one in fields(self)}
         return shared | {"diallers": {name: found for name, one in self.diallers.items() if (found := one.handover)}}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
@@ -256,16 +243,14 @@ class Run:
 
     @property
     def unreachable_client_hosts(self) -> tuple[str, ...]:
-        """The client-only hosts that were unreachable during the survey."""
         return unreachable_client_hosts(self.client_hosts)
 
     @property
     def _unreachable_since_force(self) -> tuple[str, ...]:
         """The client-only hosts that are unreachable now, or have been since an earlier forced start."""
         before = (name for facts in self.reached.values() for name in facts.unreachable_at_force)
-        return tuple(
-            dict.fromkeys((*self.unreachable_client_hosts, *(name for name in before if name not in self.all_reached)))
-        )
+        still = (name for name in before if name not in self.all_reached)
+        return tuple(dict.fromkeys((*self.unreachable_client_hosts, *still)))
 
     @property
     def current_diagnosis(self) -> Diagnosis:
@@ -375,8 +360,8 @@ class Run:
             return ""
         return name
 
-    def begin(self, reason: str = "") -> None:
-        """Copy the inventory and write the first record of the journal. `reason` is the value of `--reason`."""
+    def begin(self) -> None:
+        """Copy the inventory and write the first record of the journal."""
         packages = ("pytest", "pytest-testinfra", "pytest-xdist", "paramiko", "allure-pytest")
         versions = (f"requorum {__version__}", f"python {platform.python_version()}")
         self.journal.add(
@@ -391,7 +376,7 @@ class Run:
                 versions=versions + tuple(f"{name} {version(name)}" for name in packages),
                 inventory=str(self.inventory.path),
                 inventory_sha256=self.inventory.sha256,
-                reason=reason,
+                reason=self.request.reason,
                 inventory_copy=self.keep(INVENTORY_COPY, self.inventory.source) if self.inventory.source else "",
             )
         )
@@ -506,14 +491,12 @@ class Run:
         return {f.name for f in joiners if is_added(f, reached[found.survivor], found.removals)}
 
     def executor(self, step: str) -> Executor:
-        """Return the executor for one step."""
         local = LocalRunner(CONTROL_NODE, self._record_command)
         return Executor(
             {**self.remotes, CONTROL_NODE: local}, self.journal, step, model=self.model, alive=self.has_controller
         )
 
     def has_controller(self) -> bool:
-        """Return whether this run's controller is still running."""
         return self.controller in (os.getpid(), os.getppid())
 
     @property
@@ -522,16 +505,10 @@ class Run:
         return Owner(self.token, self.name, self.operator, self.since)
 
     def close(self) -> None:
-        """Close every connection and release the lock."""
-        for dialler in self.diallers.values():
-            dialler.close()
-        for remote in self.remotes.values():
-            remote.close()
-        for resource in self.resources:
-            if isinstance(resource, Resource):
-                resource.close()
-        if self.lock is not None:
-            self.lock.close()
+        """Close every connection and each resource that can be closed, and release the lock."""
+        for one in (*self.diallers.values(), *self.remotes.values(), *self.resources.by_type.values(), self.lock):
+            if one is not None and hasattr(one, "close"):
+                one.close()
 
     def _record_command(self, ended: CommandEnded) -> None:
         step = self.step_on(ended.host)

@@ -154,7 +154,7 @@ class Controller(StepRunner):
     def _prepare(self) -> None:
         run = self.run
         may_change = run.changes and not self._config.option.collectonly
-        run.begin(run.request.reason)
+        run.begin()
         if may_change:
             locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
@@ -409,7 +409,6 @@ class Controller(StepRunner):
             self._screen.remember(str(report.longrepr))
 
     def pytest_terminal_summary(self) -> None:
-        """Print the last block."""
         if self._config.option.collectonly:
             return
         if self._is_brief:

@@ -52,7 +52,6 @@ def host_changes(run: Run) -> Iterator[Item]:
 
 
 def no_return_notice(what: str, *, has_site_steps: bool) -> str:
-    """Return the paragraph on a point of no return that is still ahead."""
     undone = f"{invocation.name('abort')} undoes everything{' else' if has_site_steps else ''}"
     return f"The point of no return is {what}.\nUntil then, {undone}. After that, it cannot."
 
@@ -64,7 +63,6 @@ def bump_notice(bump: Bump) -> str:
 
 
 def second_cluster(run: Run) -> Iterator[Item]:
-    """Yield the warning about unreached hosts that can form the old quorum."""
     if warning := run.second_cluster_warning():
         alternative = "\nWith `bump_revision: false` they would instead exit once they reach the survivor."
         yield "Warning", warning + (alternative if run.marker.bump and run.hosts(Role.BUMPED) else "")
@@ -107,7 +105,6 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
 
 
 def unreachable_client_hosts(run: Run) -> list[Item]:
-    """Return the client-only hosts that this run cannot update."""
     later = "A later run will update the etcd endpoints there once the host is back."
     return about(run.unreachable_client_hosts, "No SSH", later)
 
@@ -126,7 +123,6 @@ def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
 
 
 def _moves(run: Run) -> Iterator[Item]:
-    """Yield the members that will get a new address."""
     for name in run.hosts(Role.FINAL_MEMBERS):
         move = run.reached[name].move if name in run.reached else None
         if move and (move.old or name not in run.current_diagnosis.other_cluster):

@@ -18,6 +18,7 @@ from requorum.engine.survey.authentication import LoginCheck
 from requorum.problems import Problem
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
+from requorum.procedures.repair import Repairable
 from requorum.procedures.restore.facts import read_users
 
 
@@ -43,8 +44,9 @@ def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis
     found = _refuse_unknown_repairs(run, found)
     found = found.refused(check_reports(run), first=True)
     found = _add_outlook(run, found, denials)
-    repairable = repairable_faults(run.with_diagnosis(found)) if run.mode == "checks" else ()
-    return replace(found, proof=(*found.proof, *notes), repairable=repairable)
+    if run.mode == "checks":
+        found = found.with_plan(Repairable(repairable_faults(run.with_diagnosis(found))))
+    return replace(found, proof=(*found.proof, *notes))
 
 
 def conclude(run: Run, found: Diagnosis) -> Diagnosis:

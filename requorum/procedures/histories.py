@@ -43,7 +43,6 @@ class HistoryRepair(Repair):
         return replace(planned, proof=found.proof) if found.other_cluster and not begun else planned
 
     def describe(self) -> str:
-        """Say what becomes of the other histories."""
         text = "The data there belongs to another history than the survivor's. It will not be merged."
         if self.can_restart_originals and (names := ", ".join(self.originals(self.run))):
             text += f" etcd on {names} will be restarted after the joins if a copy has renamed it in the member list."
@@ -75,7 +74,6 @@ class HistoryRepair(Repair):
         return can_spare_a_member(self.run, Moment.AFTER_JOINS)
 
     def findings(self) -> Iterable[Problem]:
-        """Name the hosts of the other histories."""
         apart = self.run.current_diagnosis.having(Standing.APART)
         return [Problem("split-history", one.host, one.reason) for one in apart]
 

@@ -169,7 +169,6 @@ def _continued(run: Run) -> dict[str, str]:
 
 
 def record_verdict(run: Run) -> None:
-    """Journal the verdict."""
     found = run.current_diagnosis
     serving = [facts for facts in run.reached.values() if facts.api.is_healthy]
     run.journal.add(

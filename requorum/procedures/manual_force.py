@@ -33,11 +33,9 @@ class ManualForceRepair(Repair):
     corrects = ("forced-by-hand",)
 
     def find(self) -> Collection[str]:
-        """Return the hosts on which someone else has enabled the flag."""
         return [name for name, facts in self.run.reached.items() if manual_force_flags(facts)]
 
     def details(self) -> Mapping[str, str]:
-        """Return where the flag is configured."""
         return {name: "\n".join(f.unit.forces) for name, f in self.run.reached.items() if f.unit.forces}
 
     @classmethod
@@ -70,7 +68,6 @@ class ManualForceRepair(Repair):
         return waiting - set(roles.hosts(Role.RESTARTED_LAST))
 
     def describe(self) -> str:
-        """Say what is edited and restarted, and whether writes pause."""
         run = self.run
         text = "--force-new-cluster will be removed from the settings. A member that runs with it will be restarted."
         if not all(can_spare_a_member(run, moment) for moment in self.restarts(run).values()):
@@ -85,7 +82,6 @@ class ManualForceRepair(Repair):
         return text
 
     def findings(self) -> Iterator[Problem]:
-        """Yield where the flag is enabled."""
         for name, facts in self.run.reached.items():
             if places := manual_force_flags(facts):
                 summary = (

@@ -30,7 +30,6 @@ class RecoveryProcedure(Procedure):
         return True
 
     def consequences(self) -> Iterator[Item]:
-        """Yield the survivor, and what happens to the other hosts."""
         if self.run.current_diagnosis.verdict is Verdict.LOST:
             yield "Survivor", f"{self.survivor}. A new cluster will be forced from its data."
         else:
@@ -38,11 +37,9 @@ class RecoveryProcedure(Procedure):
         yield from consequences.membership_changes(self.run)
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        """Yield the first change of the member list."""
         yield "", _point_of_no_return(self.run, self.run.current_diagnosis, has_site_steps=has_site_steps)
 
     def plan_roles(self) -> Mapping[str, Collection[str]]:
-        """Return the survivor."""
         return {"survivor": (self.survivor,)}
 
 
@@ -50,17 +47,14 @@ def _point_of_no_return(run: Run, diagnosis: Diagnosis, *, has_site_steps: bool)
     survivor = run.reached.get(diagnosis.survivor)
     if is_past_no_return(survivor):
         return "The point of no return has passed: the member list has changed. This recovery cannot be rolled back."
+    serving = survivor if survivor and survivor.api.is_healthy else None
     if diagnosis.verdict is Verdict.LOST:
         what = "forcing the new cluster"
     elif diagnosis.removals:
         what = "removing the first member"
-    elif survivor and survivor.api.is_healthy and operations.membership.update_peer_urls(survivor):
+    elif serving and operations.membership.update_peer_urls(serving):
         what = f"correcting the peer URL of {diagnosis.survivor} in the member list"
-    elif (
-        survivor
-        and survivor.api.is_healthy
-        and operations.membership.update_moved_members(survivor, run.reached.values())
-    ):
+    elif serving and operations.membership.update_moved_members(serving, run.reached.values()):
         what = "writing the first new address into the member list"
     elif diagnosis.joiners:
         what = "adding the first member"

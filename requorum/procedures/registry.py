@@ -62,7 +62,6 @@ class Procedures:
 
 
 def means_of(run: Run) -> Means:
-    """Return what the diagnosis may plan with."""
     names, histories = {kind.name for kind in REPAIRS if kind(run).may_begin}, HistoryRepair(run)
     return Means(names, CertificateRepair(run).renewed(), histories.compare if histories.may_begin else None)
 
@@ -74,11 +73,8 @@ def unknown_repairs(run: Run) -> list[Problem]:
     for name, work in {one.name: one for marker in run.own_markers for one in marker.repairs}.items():
         kind = kinds.get(name)
         if kind is None or not kind.is_available():
-            why = (
-                f"This runbook lacks its steps, {kind.steps_file}."
-                if kind
-                else f"Requorum {__version__} does not know it."
-            )
+            unknown = f"Requorum {__version__} does not know it."
+            why = f"This runbook lacks its steps, {kind.steps_file}." if kind else unknown
             summary = f"Recovery {run.recovery} has begun the repair `{name}` on {', '.join(work.hosts)}. {why}"
             remedy = "Finish or abort it with the version of Requorum and the runbook that began it."
             problems.append(Problem("repair-unknown", "", summary, remedy))

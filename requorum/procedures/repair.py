@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from requorum import bundle, invocation
@@ -22,6 +22,13 @@ from requorum.procedures.base import Item, Procedure
 
 REPAIR_ROLE = "repair "
 """In plan.json, the hosts of a repair have this role, followed by its name."""
+
+
+@dataclass(frozen=True)
+class Repairable:
+    """The plan of a check: the faults that a recovery would repair."""
+
+    faults: tuple[Problem, ...] = ()
 
 
 class Repair(Procedure):
@@ -135,7 +142,6 @@ class Repair(Procedure):
         return RepairWork(self.name, in_order, tuple(sorted(details.items()))) if in_order else None
 
     def diagnose(self, found: Diagnosis) -> Diagnosis:
-        """Add the repair as pending work."""
         return self._with_work(found, self._pending())
 
     def _with_work(self, found: Diagnosis, work: RepairWork | None) -> Diagnosis:
@@ -170,11 +176,9 @@ class Repair(Procedure):
         return f"The point of no return, {self.no_return}, has passed. This repair cannot be rolled back."
 
     def applies(self) -> bool:
-        """Return whether the diagnosis has work for this repair."""
         return bool(self.work.hosts)
 
     def records(self) -> Iterator[RepairFound]:
-        """Yield the repair."""
         if self.applies():
             yield RepairFound(self.name, self.title, self.work.hosts, self.is_alone, self.no_return_steps)
 
@@ -184,11 +188,9 @@ class Repair(Procedure):
         return "The cluster needs a repair. No new cluster has to be forced." if is_pending else ""
 
     def consequences(self) -> Iterator[Item]:
-        """Yield the hosts and what happens to them."""
         yield "Repair", f"{', '.join(self.work.hosts)}. {self.describe()}"
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        """Yield the repair's own point of no return, if it has one."""
         if self.is_irreversible:
             yield "", self._too_late()
         elif self.no_return:
@@ -196,17 +198,13 @@ class Repair(Procedure):
             yield "", f"However, the repair has its own point of no return:\n{abort} is refused after {self.no_return}."
 
     def plan_roles(self) -> Mapping[str, Collection[str]]:
-        """Return the hosts to repair."""
         return {REPAIR_ROLE + self.name: self.work.hosts}
 
     def results(self) -> Iterator[Item]:
-        """Yield what was repaired."""
         yield "repaired", f"{self.title}: {', '.join(self.work.hosts)}"
 
     def heading(self) -> str:
-        """Announce the repair."""
         return f"This run will repair cluster {self.run.inventory.cluster}."
 
     def describe_for_abort(self) -> tuple[str, str]:
-        """Name the repair."""
         return f"It is a repair: {self.title}.", "same state"

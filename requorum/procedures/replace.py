@@ -12,6 +12,7 @@ from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_COMPARED
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.restart import RestartPlan
 from requorum.diagnosis.wording import rerun_with
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
@@ -51,7 +52,8 @@ class ReplaceMembers(Repair):
         if not hosts:
             return found
         details = dict(begun.details) | {one.member: one.reason for one in found.replaced if one.member}
-        details |= {f"ahead {name}": HAS_MORE for name in found.ahead}  # A resumed run must still report the loss.
+        ahead = found.plan(RestartPlan).ahead
+        details |= {f"ahead {name}": HAS_MORE for name in ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
         loss = found.possible_loss
         if loss and {HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
@@ -77,7 +79,6 @@ class ReplaceMembers(Repair):
                 yield Problem("repair-unknown", host.name, summary, "Use the runbook of this version of Requorum.")
 
     def findings(self) -> Iterator[Problem]:
-        """Yield the alarm, and why each member is replaced."""
         if self._has_alarm:
             yield Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so etcd refuses every write.")
         for one in self.run.current_diagnosis.replaced:
@@ -98,18 +99,15 @@ class ReplaceMembers(Repair):
         return super().explain_verdict()
 
     def describe(self) -> str:
-        """Return what happens to each member."""
         return "Its data will be backed up, and the host will get a new member."
 
     def consequences(self) -> Iterator[Item]:
-        """Yield each replacement with its reason, and what happens to the alarm."""
         for one in self.run.current_diagnosis.replaced:
             yield "Replace", f"{one.host}. {one.reason} {self.describe()}"
         if self._has_alarm:
             yield "Alarm", "The CORRUPT alarm will be disarmed once all remaining members have the same data."
 
     def results(self) -> Iterator[Item]:
-        """Yield the replaced members and the alarm."""
         if self.work.details or self.run.current_diagnosis.replaced:
             yield "replaced", ", ".join(self.work.hosts)
         if self._has_alarm:

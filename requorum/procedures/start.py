@@ -59,7 +59,6 @@ class StartRepair(Repair):
             yield from check_user_access(self.run.reached[name], creates_wal=False)
 
     def findings(self) -> Iterator[Problem]:
-        """Yield the wrong owners and the stopped members."""
         for name in self._wrong_owners:
             denied = Problem(PERMISSIONS, name, "etcd's user cannot open its data.")
             yield from check_ownership(self.run.reached[name]) or [denied]
@@ -70,18 +69,15 @@ class StartRepair(Repair):
                 yield Problem("member-stopped", name, "etcd is stopped. Its data is intact, so starting it is enough.")
 
     def describe(self) -> str:
-        """Return what happens to the stopped members."""
         order = ", in this order" if len(self._stopped) > 1 else ""
         return f"etcd will be started with the data that is there{order}. If it exits again, the run stops."
 
     def consequences(self) -> Iterator[Item]:
-        """Yield whose files are corrected, and the order of the starts."""
         yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
         yield from about(self._hung, "Hung", "etcd does not respond and makes no progress. It will be killed.")
         yield from about(self._stopped, "Start", self.describe())
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        """Yield what is never undone."""
         yield "", "An abort leaves corrected owners and started members as they are."
 
     @property

@@ -27,6 +27,7 @@ from requorum.inventory.decisions import DecisionError, resolve_decisions, with_
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.procedures.outlook import look_ahead
+from requorum.procedures.repair import Repairable
 from requorum.remote import Remote
 from requorum.request import Request
 from tests.unit.builders import (
@@ -249,7 +250,7 @@ def test_a_check_names_the_fault_and_the_command_that_repairs_it(cluster: FakeCl
 
 def test_a_repair_without_findings_of_its_own_is_named_by_its_title(cluster: FakeCluster) -> None:
     run = cluster.examine(*map(healthy, range(3)), flags=Decisions(quota=2**33), mode="checks")
-    faults = {(fault.code, fault.summary) for fault in run.current_diagnosis.repairable}
+    faults = {(fault.code, fault.summary) for fault in run.current_diagnosis.plan(Repairable).faults}
     assert faults == {("repair-needed", "It needs a repair: Raise the quota.")}
 
 

@@ -114,12 +114,8 @@ class Diagnosis:
     """The survivor is running, and the leader of another history can send it entries."""
     repairs: tuple[RepairWork, ...] = ()
     """The repairs that the run makes or rolls back."""
-    repairable: tuple[Problem, ...] = ()
-    """The faults that those repairs correct, as a check reports them."""
     to_start: tuple[str, ...] = ()
     """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
-    ahead: tuple[str, ...] = ()
-    """Those of `others` that have committed more than any member of a restarted cluster has."""
     plans: tuple[object, ...] = ()
     """What the procedures have found and decided: at most one value of each type. See `plan`."""
 
@@ -156,7 +152,6 @@ class Diagnosis:
         return self.plan(RollbackPlan) if self.has_plan(RollbackPlan) else None
 
     def having(self, standing: Standing) -> tuple[Assessment, ...]:
-        """Return the assessments with this standing."""
         return tuple(one for one in self.assessments if one.standing is standing)
 
     @property
@@ -196,20 +191,11 @@ class Diagnosis:
             return self.may_continue and bool(self.repairs)
         if self.verdict is Verdict.RESTARTABLE:
             return self.may_continue and bool(self.to_start)
-        return self.may_continue and self.verdict in (
-            Verdict.LOST,
-            Verdict.RESTORE,
-            Verdict.UNFINISHED,
-            Verdict.DEGRADED,
-        )
+        has_work = self.verdict in (Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED)
+        return self.may_continue and has_work
 
     def refused(self, problems: Iterable[Problem], *, first: bool = False) -> Diagnosis:
-        """Return this diagnosis as a refusal, with more problems. `proof` and `advice` get each new text once.
-
-        Args:
-            problems: The problems to add. If there are none, the diagnosis is returned as it is.
-            first: Their remedies must be followed before the existing ones.
-        """
+        """Return this diagnosis as a refusal, if there are new problems. With `first`, their remedies come first."""
         new = tuple(problem for problem in dict.fromkeys(problems) if problem not in self.problems)
         if not new:
             return self
@@ -542,7 +528,7 @@ def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...
         proof=(*proof, f"{have}, which is enough for a quorum. Do not force a new cluster."),
         survivor=plan.survivor,
         possible_loss=Loss(plan.loss),
-        ahead=plan.ahead,
+        plans=(restart.RestartPlan(plan.ahead),),
         members=_in_order(inventory, plan.members),
         to_start=plan.to_start,
         others=_in_order(inventory, plan.others),

@@ -44,7 +44,7 @@ NO_LOSS = "None. The members that keep their data are a majority, so they have e
 
 @dataclass(frozen=True)
 class Restart:
-    """How a cluster regains its quorum without a forced start. The fields are those of `Diagnosis`."""
+    """How a cluster regains its quorum without a forced start. The fields are those of `Diagnosis` and `RestartPlan`."""
 
     survivor: str
     members: set[str]
@@ -55,6 +55,12 @@ class Restart:
     problems: list[Problem]
     ahead: tuple[str, ...]
     loss: str
+
+
+@dataclass(frozen=True)
+class RestartPlan:
+    ahead: tuple[str, ...] = ()
+    """The hosts that are replaced although they have committed more than any member of the restarted cluster has."""
 
 
 def plan_restart(outage: Outage) -> Restart | None:
