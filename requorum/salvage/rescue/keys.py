@@ -33,16 +33,24 @@ class Version:
     """`created` and `version` depend on no guess."""
     is_disputed: bool = False
     """The pages say otherwise."""
-    slack: int = 0
-    """By how much `revision` may be wrong."""
-    play: int = 0
+    max_error: int = 0
+    """By how much `revision` may be wrong. Like the next two fields, this is maintained by `Estimate`."""
+    likely_error: int = 0
     """By how much it is likely to be wrong, because of guesses that had no record to go by."""
+    corrections: int = 0
+    """The sum of the corrections to the estimate that `revision` already includes."""
     after: int = 0
     """A revision that certainly precedes it."""
     doubted_at: int = 0
     """The last revision at which an entry with an unknown outcome may have changed it."""
-    drift: int = 0
-    """The sum of the corrections to the estimated revision when it was written."""
+
+    @property
+    def lowest(self) -> int:
+        return self.revision - self.max_error
+
+    @property
+    def highest(self) -> int:
+        return self.revision + self.max_error
 
     @classmethod
     def of(cls, record: Record, *, is_sure: bool = True) -> Version:
@@ -75,7 +83,7 @@ class Keys:
                     self.earlier[one.key] = before
                 self._note(one.key, one.lease)
                 self.stored[one.key] = records[self._loaded]
-                if (old := self.written.get(one.key)) and max(old.doubted_at, old.revision + old.slack) < one.revision:
+                if (old := self.written.get(one.key)) and max(old.doubted_at, old.highest) < one.revision:
                     del self.written[one.key]
             self._loaded += 1
 

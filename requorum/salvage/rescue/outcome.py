@@ -41,7 +41,9 @@ class Outcome:
 
     def __init__(self, history: History, replay: Replay, state: ClusterState) -> None:
         self._history, self._keys, self._state = history, replay.keys, state
-        self.revision = max(1, history.newest, replay.revision, *(one.revision for one in replay.keys.written.values()))
+        self.revision = max(
+            1, history.newest, replay.estimate.revision, *(one.revision for one in replay.keys.written.values())
+        )
         self._keys.load(self.revision)
         known = Ranges([*history.covered, *replay.replayed])
         self.missing = tuple(known.gaps(2, self.revision))
@@ -99,12 +101,12 @@ class Outcome:
         elif isinstance(one.source, Record) and one.source.is_compacted and one.source.revision == one.revision:
             self.uncertain.append(UncertainKey(key, 0, LOST_CHANGE))
         else:
-            reason = GUESSED if not one.is_sure else BEFORE_GAP if one.revision + one.slack < self._horizon else ""
+            reason = GUESSED if not one.is_sure else BEFORE_GAP if one.highest < self._horizon else ""
             if isinstance(one.source, Record) and one.source.condition:
                 reason = SUSPECT_VALUE
             self._versions.append((key, one))
             self.from_wal += self._keep(key, one, DISPUTED if one.is_disputed else reason)
-            self.estimated += bool(one.slack) or not one.is_counted
+            self.estimated += bool(one.max_error) or not one.is_counted
 
     def _add_earlier(self, key: bytes) -> None:
         earlier = self._keys.earlier.get(key)

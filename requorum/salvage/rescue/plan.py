@@ -51,7 +51,7 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         replay.run(outline, anchors, known)
         if stretch.last >= state.applied:
             index, term, is_linked = stretch.last, stretch.term_at(stretch.last), stretch.first <= state.applied + 1
-    if placed and (placed[-1][0].stretch.last < state.applied or replay.revision + replay.slack < history.newest):
+    if placed and (placed[-1][0].stretch.last < state.applied or replay.estimate.highest < history.newest):
         state.skip_entries(index)
         is_linked = False
     outcome = Outcome(history, replay, state)
@@ -71,7 +71,7 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
     unread = max([index, *(one.last for one in stretches if one)]) - index
     return Rescue(
         revision=outcome.revision,
-        highest_revision=outcome.revision + replay.slack + unread,
+        highest_revision=outcome.revision + replay.estimate.max_error + unread,
         last_index=index,
         last_term=term,
         from_pages=outcome.from_pages,
@@ -178,7 +178,7 @@ def _describe_keys(outcome: Outcome, replay: Replay, trees: list[Tree]) -> Itera
         yield f"The result lacks {plural(absent, 'key', grouped=True)} that may still have existed."
     if outcome.estimated:
         yield f"The revision or version of {plural(outcome.estimated, 'key', grouped=True)} is estimated."
-    if replay.slack:
+    if replay.estimate.max_error:
         yield "The last revision is estimated."
     for tree in trees:
         if tree.fork:

@@ -2,6 +2,9 @@
 
 A plain replay would go wrong at the first transaction that compares a lost key. Here a record decides what an entry did,
 the known keys decide otherwise, and the rest is guessed. Invariant: whatever depends on a guess is marked as such.
+
+Two things can be guesses. One is what an entry did: the versions that it may have changed then have `is_sure` unset.
+The other is which revision it made, for which `Estimate` keeps the bounds.
 """
 
 from __future__ import annotations
@@ -20,14 +23,13 @@ from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import Capabilities
 from requorum.salvage.rescue.anchors import Outline, puts_of
 from requorum.salvage.rescue.cluster_state import ClusterState
+from requorum.salvage.rescue.estimate import Estimate
 from requorum.salvage.rescue.history import History
 from requorum.salvage.rescue.keys import Keys, Version
 from requorum.salvage.rescue.records import Ranges, Record
 
 _MOD_REVISION, _EQUAL = 2, 0
 _MAX_OUTCOMES = 64
-_RECENT = 1000
-"""How many of the last writes a comparison can give their revisions."""
 
 
 class Replay:
@@ -36,106 +38,120 @@ class Replay:
     def __init__(self, history: History, state: ClusterState, etcd: Capabilities) -> None:
         self._history, self._state, self._etcd = history, state, etcd
         self.keys = Keys(history)
-        self.revision = self.slack = 0
-        """The estimated revision, and by how much it may be wrong."""
+        self.estimate = Estimate()
         self.replayed: list[tuple[int, int]] = []
         """The ranges of revisions that the WAL has."""
         self.has_contradiction = False
-        self._stretch = Stretch()
-        self._drift = self._horizon = self._start = 0
-        self._has_holes = False
-        self._is_sure = True  # of the entry that is being applied
-        self._is_blind = False  # its outcome is guessed without any record to go by
-        self._compared: dict[bytes, int] = {}  # the revisions that it is taken to have found
-        self._play = 0  # the part of `slack` that is due to blind guesses
-        self._window: list[Version] = []  # what was written since the revision was last known
         self._unsettled: set[bytes] = set()
+        """The keys whose changes from the WAL have not been compared with the pages yet."""
+
+        # About the stretch that is being applied
+        self._stretch = Stretch()
+        self._start = 0
+        """The revision up to which the records were loaded before its first entry."""
+        self._horizon = 0
+        """The last revision before it of which a change may be unknown."""
+        self._has_holes = False
+        """Records from before it are missing, other than those that a compaction has removed."""
+
+        # About the entry that is being applied
+        self._is_sure = True
+        """Its outcome depends on no guess."""
+        self._is_blind = False
+        """Its outcome is guessed without any record to go by."""
+        self._compared: dict[bytes, int] = {}
+        """The revisions that its comparisons are taken to have found."""
 
     def run(self, outline: Outline, anchors: dict[int, int], known: dict[int, int]) -> None:
         """Apply a stretch. `known` has the revisions before some entries that are not anchors."""
-        stretch = self._stretch = outline.stretch
+        stretch, estimate = outline.stretch, self.estimate
         points = known | {index: revision - 1 for index, revision in anchors.items()}
-        if points:
-            self._start, self.slack = points[min(points)], outline.count_writes(0, min(points))
-            self.revision = max(1, self._start - self.slack)
-        else:  # it begins somewhere after the last record
-            self.slack = stretch.first
-            self.revision = self._start = max(self.revision, self._history.newest) + 1
-        self._play = self.slack
-        first = self._start if self.slack else self.revision
-        self.keys.load(self._start)
-        self._horizon = Ranges([*self._history.recorded, *self.replayed]).last_absent(first)
-        self._has_holes = Ranges([*self._history.covered, *self.replayed]).last_absent(first) > 1
-        lead = min(points, default=0)
+        first, first_point = self._begin(outline, points), min(points, default=0)
         with progress.task("Apply the WAL", total=len(stretch), unit="entries") as task:
             for entry in stretch:
                 task.advance(1)
                 if entry.index in points:
                     self._synchronize(points[entry.index], is_anchor=entry.index in anchors)
-                before = self.revision
+                before = estimate.revision
                 if not entry.type:
                     self._apply(entry, is_anchor=entry.index in anchors)
-                first -= entry.index < lead and self.revision > before and self._is_sure
+                if entry.index < first_point and estimate.revision > before and self._is_sure:
+                    first -= 1  # The stretch has one more of the revisions before its first known one.
         if stretch.last + 1 in points:
             self._synchronize(points[stretch.last + 1], is_anchor=False)
-        self.keys.load(self.revision)
+        self.keys.load(estimate.revision)
         self._settle()
-        self._window = []
-        self.replayed.append((first + 1, self.revision))
+        self.replayed.append((first + 1, estimate.revision))
+
+    def _begin(self, outline: Outline, points: dict[int, int]) -> int:
+        """Estimate where a stretch begins, and return the revision after which it is taken to have every change.
+
+        `points` has the revision before some of its entries, by index.
+        """
+        history, self._stretch = self._history, outline.stretch
+        if points:
+            self._start, writes = points[min(points)], outline.count_writes(0, min(points))
+            self.estimate.start(max(1, self._start - writes), writes)
+        else:  # it begins somewhere after the last record
+            self._start = max(self.estimate.revision, history.newest) + 1
+            self.estimate.start(self._start, outline.stretch.first)
+        self.keys.load(self._start)
+        first = self._start if self.estimate.max_error else self.estimate.revision
+        self._horizon = Ranges([*history.recorded, *self.replayed]).last_absent(first)
+        self._has_holes = Ranges([*history.covered, *self.replayed]).last_absent(first) > 1
+        return first
 
     def _synchronize(self, revision: int, *, is_anchor: bool) -> None:
         """Replace the estimated revision with a known one."""
-        error = abs(revision - self.revision)
-        if error > self.slack and not is_bumped(revision, self.revision):
+        estimate = self.estimate
+        if not estimate.lowest <= revision <= estimate.highest and not is_bumped(revision, estimate.revision):
             self.has_contradiction = True
-            if not is_anchor and revision < self.revision:  # the tree's last leaf is stale
+            if not is_anchor and revision < estimate.revision:  # the tree's last leaf is stale
                 return
-        for one in self._window:
-            one.play = one.slack if error else 0
-            if not error and one.drift == self._drift and one.slack == 1:
-                one.slack = 0
-            elif one.slack == self.slack and error <= self.slack:  # no guess lies between it and the known revision
-                one.revision, one.slack = max(2, one.revision + self._drift - one.drift + revision - self.revision), 0
-                one.created = one.revision if one.version == 1 else one.created
-        self.revision, self.slack, self._play, self._window = revision, 0, 0, []
+        estimate.replace_with(revision)
         self.keys.load(revision)
         if revision >= self._history.compacted:
             self._settle()
 
     def _settle(self) -> None:
         """Drop the changes from the WAL that the pages have too, and the guesses that they disprove."""
-        history = self._history
         for key in self._unsettled & self.keys.written.keys():
-            new, record = self.keys.written[key], self.keys.record_of(key)
-            low = new.revision - new.slack
-            high = min(self.revision + self.slack, max(new.doubted_at, new.revision + new.slack))
-            is_current = record is not None and history.current_at(record) >= history.recorded.last_absent(high)
-            is_covered = history.covered.last_absent(high) < max(2, low)
-            if record is None or record.is_deletion or record.is_compacted:
-                is_disproved = is_covered and bool(new.version or not new.is_sure)
-            elif new.version and record.revision >= low and (record.condition or record.crc == new.crc):
-                self.keys.written[key] = replace(Version.of(record), source=new.source, crc=new.crc, lease=new.lease)
-                self.keys.written[key].is_sure = new.is_sure or is_current
-                if not record.condition and (new.is_sure or is_current):
-                    del self.keys.written[key]
-                continue
-            else:
-                is_disproved = is_current
-                is_superseded = new.revision + new.slack < record.revision
-                if (is_superseded or (new.version and is_covered)) and not (new.is_sure or is_current):
-                    self.keys.written[key] = Version.of(record, is_sure=False)
-            if is_disproved and new.is_sure:
-                self.has_contradiction = new.is_disputed = True
-            elif is_disproved:
-                del self.keys.written[key]
+            self._settle_key(key)
         self._unsettled = set()
+
+    def _settle_key(self, key: bytes) -> None:
+        history, written = self._history, self.keys.written
+        new, record = written[key], self.keys.record_of(key)
+        latest = min(self.estimate.highest, max(new.doubted_at, new.highest))  # when the WAL may last have changed it
+        is_current = record is not None and history.current_at(record) >= history.recorded.last_absent(latest)
+        is_covered = history.covered.last_absent(latest) < max(2, new.lowest)
+        is_sure = new.is_sure or is_current
+        if record is None or record.is_deletion or record.is_compacted:
+            is_disproved = is_covered and bool(new.version or not new.is_sure)
+        elif new.version and record.revision >= new.lowest and (record.condition or record.crc == new.crc):
+            # The record is that of this write. The WAL's value is kept if the record's may be damaged or outdated.
+            if is_sure and not record.condition:
+                del written[key]
+            else:
+                stored = Version.of(record)
+                written[key] = replace(stored, source=new.source, crc=new.crc, lease=new.lease, is_sure=is_sure)
+            return
+        else:
+            is_disproved = is_current
+            is_superseded = new.highest < record.revision
+            if not is_sure and (is_superseded or (new.version and is_covered)):
+                written[key] = Version.of(record, is_sure=False)
+        if is_disproved and new.is_sure:
+            self.has_contradiction = new.is_disputed = True
+        elif is_disproved:
+            del written[key]
 
     def _look_up(self, key: bytes) -> Version:
         if (found := self.keys.written.get(key)) is not None:
             return found
-        is_past_compaction = self.revision - self.slack >= self._history.compacted
+        is_past_compaction = self.estimate.lowest >= self._history.compacted
         record = self.keys.record_of(key)
-        if record and self.slack and self.revision - self.slack < record.revision <= self._start:
+        if record and self.estimate.max_error and self.estimate.lowest < record.revision <= self._start:
             return Version.of(record, is_sure=False)  # a later entry may have made that record
         if record is None or (is_past_compaction and (record.is_compacted or record.is_deletion)):
             return Version(is_sure=self._knows_all_keys or bool(record and record.revision >= self._horizon))
@@ -143,9 +159,10 @@ class Replay:
 
     @property
     def _knows_all_keys(self) -> bool:
-        if self.revision - self.slack < self._start:
+        lowest = self.estimate.lowest
+        if lowest < self._start:
             return False
-        return self._horizon <= 1 or (not self._has_holes and self.revision - self.slack >= self._history.compacted)
+        return self._horizon <= 1 or (not self._has_holes and lowest >= self._history.compacted)
 
     def _keys_of(self, lease: int) -> list[bytes]:
         return sorted(key for key in self.keys.leased.get(lease, ()) if self._look_up(key).lease == lease)
@@ -156,33 +173,26 @@ class Replay:
         if not isinstance(request, Put | Delete | Txn | Revoke) or (is_admitted is False and not is_anchor):
             return
         self._is_sure, self._is_blind, self._compared = bool(is_admitted), False, {}
-        records = [] if self.slack else self._history.at(self.revision + 1)
+        # The records of the next revision can only be found while the present one is known.
+        records = [] if self.estimate.max_error else self._history.at(self.estimate.revision + 1)
         if isinstance(request, Revoke):
-            unknown = [one.key for one in records if one.is_deletion and not self._look_up(one.key).is_sure]
-            chosen: list[Operation] = [Delete(key, b"") for key in self._keys_of(request.lease)]
-            outcomes = [[*chosen, *(Delete(key, b"") for key in unknown)]]
-            self._state.revoke(request.lease)
-            if self.revision - self.slack >= self._start:
-                self.keys.leased.pop(request.lease, None)
+            chosen, outcomes = self._revoke(request.lease, records)
         else:
-            chosen = list(self._choose(as_replayed(request, self._etcd) if isinstance(request, Txn) else request))
-            chosen = chosen if all(self._is_valid(one, entry.index) for one in chosen) else []
-            outcomes = _outcomes(request)
-        counts, is_count_sure = self._makes_revision(chosen, is_open=isinstance(request, Revoke))
-        is_count_sure &= self._is_sure
-        if records and (is_anchor or counts or not is_count_sure):
+            chosen, outcomes = self._predict(request, entry.index), _outcomes(request)
+        makes_revision, is_revision_sure = self._makes_revision(chosen, is_open=isinstance(request, Revoke))
+        is_revision_sure &= self._is_sure
+        if records and (is_anchor or makes_revision or not is_revision_sure):
             fitting = next((one for one in [chosen, *outcomes] if _explains(one, records)), None)
             if fitting is not None:
-                chosen, counts, is_count_sure, self._is_sure = fitting, True, True, True
-            elif is_count_sure:
+                chosen, makes_revision = fitting, True
+            elif is_revision_sure:
                 self.has_contradiction, records = True, []
             else:  # the next revision belongs to a later entry
-                chosen, counts, is_count_sure, self._is_sure = chosen if self._is_sure else [], False, True, True
+                chosen, makes_revision = chosen if self._is_sure else [], False
+            is_revision_sure = self._is_sure = True
         if is_anchor:
             self._state.note_accepted(entry)
-        self.slack += not is_count_sure
-        self._play += self._is_blind and not is_count_sure
-        self.revision += counts
+        self.estimate.advance(makes_revision, is_sure=is_revision_sure, is_blind=self._is_blind)
         if not self._is_sure:
             self._doubt([one for some in outcomes for one in some])
         numbers = {id(put): number for number, put in enumerate(puts_of(request))}
@@ -191,12 +201,26 @@ class Replay:
                 self._put(one, entry.index, numbers[id(one)])
             elif isinstance(one, Delete):
                 self._delete(one, by_lease=isinstance(request, Revoke))
-        if counts and records:
+        if makes_revision and records:
             self._adopt(records)
+
+    def _revoke(self, lease: int, records: list[Record]) -> tuple[list[Operation], list[list[Operation]]]:
+        """End a lease. Return the deletions of its known keys, and as another outcome also those of unknown ones."""
+        unknown = [one.key for one in records if one.is_deletion and not self._look_up(one.key).is_sure]
+        chosen: list[Operation] = [Delete(key, b"") for key in self._keys_of(lease)]
+        self._state.revoke(lease)
+        if self.estimate.lowest >= self._start:
+            self.keys.leased.pop(lease, None)
+        return chosen, [[*chosen, *(Delete(key, b"") for key in unknown)]]
+
+    def _predict(self, request: Put | Delete | Txn, index: int) -> list[Operation]:
+        """Return the operations that a request most likely ran; none if one of them fails it."""
+        chosen = list(self._choose(as_replayed(request, self._etcd) if isinstance(request, Txn) else request))
+        return chosen if all(self._is_valid(one, index) for one in chosen) else []
 
     def _adopt(self, records: list[Record]) -> None:
         """Prefer the records of this revision to the entry, except for a value that may be damaged."""
-        self.keys.load(self.revision)
+        self.keys.load(self.estimate.revision)
         for record in records:
             new = self.keys.written.pop(record.key, None)
             if new and new.source and new.is_sure and (record.condition or record.is_compacted):
@@ -222,7 +246,7 @@ class Replay:
         return all(self._compare(compare, one) for one in found)
 
     def _compare(self, compare: Compare, found: Version) -> bool:
-        needs_value, is_exact = compare.target == VALUE, found.is_counted and not found.slack
+        needs_value, is_exact = compare.target == VALUE, found.is_counted and not found.max_error
         is_known = found.is_sure and (
             not found.version or (found.source is not None if needs_value else is_exact or not compare.number)
         )
@@ -240,28 +264,20 @@ class Replay:
 
     def _has_revision(self, key: bytes, found: Version, revision: int) -> bool:
         """Decide the comparison that guards Kubernetes' writes. A client has seen the key at that revision."""
-        if found.is_sure and not (found.version and found.slack):
+        if found.is_sure and not (found.version and found.max_error):
             return bool(found.version) and found.revision in (revision, revision + self._state.tree.shift)
-        is_stored = isinstance(found.source, Record) and found.source.revision == found.revision
-        if revision <= found.after or revision > self.revision + self.slack or self._excludes(key, revision):
+        if revision <= found.after or revision > self.estimate.highest or self._excludes(key, revision):
             return False
         self._is_sure = False
         error = revision - found.revision
-        if error and (abs(error) > found.play or not found.version):
-            is_unseen = error > 0 if is_stored else bool(found.play) or error > found.slack
-            if found.is_sure or not is_unseen:
+        if found.version and abs(error) <= found.likely_error:  # The client has seen this version.
+            self.estimate.correct(found, revision)
+        else:  # The comparison failed, unless the client has seen a write that is unknown here.
+            is_stored = isinstance(found.source, Record) and found.source.revision == found.revision
+            is_unseen = error > 0 if is_stored else bool(found.likely_error) or error > found.max_error
+            if not error or found.is_sure or not is_unseen:
                 return False
             self._is_blind = True
-        elif not found.version:
-            return False
-        elif found.play and any(one is found for one in self._window[-_RECENT:]):
-            error -= self._drift - found.drift
-            self.revision, self._drift = max(1, self.revision + error), self._drift + error
-            self._play = max(0, self._play - found.play)
-            for one in self._window[-_RECENT:]:
-                if one is not found and one.slack == found.slack:  # no guess lies between the two
-                    one.revision, one.drift, one.play = max(2, one.revision + self._drift - one.drift), self._drift, 0
-            found.revision, found.drift, found.play = revision, self._drift, 0
         self._compared[key] = revision
         return True
 
@@ -273,7 +289,7 @@ class Replay:
     def _is_valid(self, operation: Operation, index: int) -> bool:
         if isinstance(operation, Range) and operation.revision > 0:
             self._is_sure = False  # it fails the transaction if that revision was compacted at the time
-            return operation.revision <= self.revision
+            return operation.revision <= self.estimate.revision
         if not isinstance(operation, Put):
             return True
         if operation.keeps_value or operation.keeps_lease:
@@ -306,17 +322,17 @@ class Replay:
             for key in [one.key] if isinstance(one, Put) else self.keys.between(one.key, one.end):
                 old = self._look_up(key)
                 if old.version or isinstance(one, Put):
-                    self.keys.write(key, replace(old, is_sure=False, doubted_at=self.revision + self.slack))
+                    self.keys.write(key, replace(old, is_sure=False, doubted_at=self.estimate.highest))
                     self._unsettled.add(key)
 
     def _put(self, put: Put, index: int, number: int) -> None:
         old = self._look_up(put.key)
         new = self._write(put.key, old)
-        new.created, new.version = old.created if old.version else self.revision, old.version + 1
+        new.created, new.version = old.created if old.version else self.estimate.revision, old.version + 1
         new.lease = old.lease if put.keeps_lease else put.lease
         new.crc = old.crc if put.keeps_value else zlib.crc32(put.value)
         new.source = old.source if put.keeps_value else (self._stretch, index, number)
-        new.is_counted = old.is_sure and (old.is_counted if old.version else not self.slack)
+        new.is_counted = old.is_sure and (old.is_counted if old.version else not self.estimate.max_error)
         new.is_sure &= old.is_sure or not (put.keeps_value or put.keeps_lease)
         self.keys.write(put.key, new)
 
@@ -328,12 +344,10 @@ class Replay:
                 new.is_sure &= old.is_sure or not by_lease
 
     def _write(self, key: bytes, old: Version) -> Version:
-        after = max(old.after, old.revision - old.slack) if self._is_sure else old.after
-        new = Version(self.revision, is_sure=self._is_sure, slack=self.slack, drift=self._drift)
-        new.after, new.play = max(after, self._compared.get(key, 0)), self._play
+        after = max(old.after, old.lowest) if self._is_sure else old.after
+        new = Version(is_sure=self._is_sure, after=max(after, self._compared.get(key, 0)))
+        self.estimate.stamp(new)
         self._unsettled.add(key)
-        if self.slack:
-            self._window.append(new)
         return new
 
 
