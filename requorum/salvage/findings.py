@@ -8,8 +8,7 @@ from requorum.audit.text import plural
 from requorum.diagnosis.wording import lines
 from requorum.problems import Problem
 from requorum.salvage.advice import RECOVERY, Advice
-from requorum.salvage.bases import Base
-from requorum.salvage.member import Member
+from requorum.salvage.bases import Base, Member
 from requorum.salvage.reach import Reach, shares_members
 from requorum.salvage.wals import ClusterLog, Wal
 

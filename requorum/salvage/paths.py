@@ -23,10 +23,9 @@ from requorum.etcd.storage.writer import read_snapshot_version
 from requorum.etcd.versions import release_of
 from requorum.remote.temp_dir import is_temporary
 from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Base, Bases
+from requorum.salvage.bases import Base, Bases, Member
 from requorum.salvage.input_files import map_segment
 from requorum.salvage.inputs import Input
-from requorum.salvage.member import Member
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 

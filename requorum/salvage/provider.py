@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from requorum.salvage.advice import Advice
-from requorum.salvage.bases import Bases
-from requorum.salvage.member import Member
+from requorum.salvage.bases import Bases, Member
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 

@@ -1,29 +1,33 @@
-"""Make a snapshot from local files."""
+"""Make a snapshot from local files. Its alarms are cleared, because a restore keeps them and etcd then refuses writes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import shutil
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum.backups.snapshot_file import SnapshotError
+from requorum.audit.text import size
+from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import RESCUE, Snapshot
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.detach import plan_emptying
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
+from requorum.procedures.quota.rules import has_room, suggest_quota
 from requorum.salvage.advice import Advice
-from requorum.salvage.alarms import clear_alarms, describe_alarms, find_quota
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.member import find_start_damage
 from requorum.salvage.last_resort import summarize
-from requorum.salvage.local_etcd import LocalSandbox
+from requorum.salvage.local_etcd import LocalSandbox, edit_file
 from requorum.salvage.paths import PathProvider
-from requorum.salvage.release import find_writer
 from requorum.salvage.sandbox import OF_ONE_BASE, require
-from requorum.salvage.sources import Replay, Sources
+from requorum.salvage.sources import Replay, Sources, find_writer
 
 
 @contextmanager
@@ -107,6 +111,39 @@ def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path
         etcd.try_out(result)
         tried_with = etcd.version
     return Rebuilt(replace(chosen, notes=tuple(notes)), result, tried_with, alarms, quota)
+
+
+def clear_alarms(result: Snapshot, into: Path) -> tuple[Snapshot, set[str]]:
+    """Return a database without alarms, and the kinds that it had. Only a file in `into` is changed. Raises OSError."""
+    path = Path(result.local_path)
+    kinds = {alarm.kind for alarm in read_local(path, read_db()).alarms}
+    if kinds:
+        if path.parent != into.absolute():
+            path = shutil.copyfile(path, into / "cleared.db")
+        edit_file(path, plan_emptying(b"alarm"))
+    return replace(result, local_path=str(path)), kinds
+
+
+def find_quota(result: Snapshot, alarms: Collection[str]) -> int:
+    """Return the quota that a database needs; 0 if it had no NOSPACE alarm, and fits etcd's default."""
+    used = read_local(result.local_path, read_db()).size
+    return suggest_quota(used) if "NOSPACE" in alarms or not has_room(used, DEFAULT_QUOTA) else 0
+
+
+def describe_alarms(alarms: Collection[str], quota: int) -> list[str]:
+    """Return what was cleared, and what the operator must do about its cause."""
+    notes = [f"The data had a {kind} alarm, which makes etcd refuse writes. It was cleared." for kind in sorted(alarms)]
+    if "CORRUPT" in alarms:
+        notes.append(
+            "CORRUPT means that the members' keys differed. Give every member's files, so that they are compared."
+        )
+    if quota:
+        default = "is enough" if quota <= DEFAULT_QUOTA else "is too small"
+        notes.append(
+            f"To leave room for writes, the data needs a `--quota-backend-bytes` of {quota} ({size(quota)}) or more. "
+            f"etcd's default quota {default}."
+        )
+    return notes
 
 
 def describe_inputs(inputs: Sequence[Input], sources: Sources) -> list[str]:

@@ -22,6 +22,8 @@ from requorum.etcd.storage.deletions import group_deletions
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.timeline import Timeline
 from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.etcd.storage.writer import read_releases
+from requorum.etcd.versions import OLDEST, release_of, shown
 from requorum.facts.shell import PROBE
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, temp_directory
@@ -522,6 +524,19 @@ class Sources:
         summary = lines(*dict.fromkeys([problem.summary, *damage, *self._describe_unread()]))
         remedy = findings.offer(reaches, alone, self._given, target, self._advice)
         return SnapshotError(replace(problem, summary=summary, remedy=remedy))
+
+
+def find_writer(chosen: Replay, provider: Provider) -> str:
+    """Return the release of etcd that wrote the base and the entries, such as `3.5`; empty if it is unknown.
+
+    The other files count only if these record no version, because the cluster may have been upgraded later.
+    """
+    recorded, needed = read_releases(chosen.entries)
+    recorded = max(recorded, release_of(chosen.base.etcd_version if chosen.base else ""))
+    if recorded < OLDEST:  # A new cluster has the version 3.0 until all of its members have answered.
+        in_wal = (max(read_releases(stretch)) for stretch in provider.wals.read().current)
+        recorded = max([recorded, *in_wal, *(release_of(one.cluster_version) for one in provider.members)])
+    return shown(found) if (found := max(recorded, needed)) >= OLDEST else ""
 
 
 def _usable(bases: Sequence[Base]) -> list[Base]:

@@ -10,8 +10,7 @@ from requorum.etcd.storage.ancestry import have_common_record, is_produced_by
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
 from requorum.salvage.agreement import Copy, Disagreement, compare_keys
-from requorum.salvage.bases import Base
-from requorum.salvage.member import Member
+from requorum.salvage.bases import Base, Member
 from requorum.salvage.provider import Provider
 from requorum.salvage.reach import may_continue
 

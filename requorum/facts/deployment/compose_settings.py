@@ -14,10 +14,8 @@ from dataclasses import replace
 
 import yaml
 
-from requorum.etcd.config.compose import rendered
 from requorum.etcd.config.compose.differences import changed_mounts, existing_mounts, find_differences
-from requorum.etcd.config.compose.project import Created, Difference, Project
-from requorum.etcd.config.compose.rendered import Rendered
+from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered, parse_rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import CLIENT_PORT, ConfigError, ConfigSource, EtcdConfig, MissingFileError, host_path
 from requorum.etcd.config.volumes import Volume
@@ -160,7 +158,7 @@ def _require_read(host: str, files: Files, paths: Iterable[str]) -> None:
 def _rendered(project: Project, files: Files, volumes: Mapping[str, Volume]) -> Rendered:
     if not files.answers["compose"]:
         raise ConfigError(f"`docker compose config {project.service}` fails for {', '.join(project.files)}.")
-    return rendered.parse(files.answers["compose"], project, volumes)
+    return parse_rendered(files.answers["compose"], project, volumes)
 
 
 def _confirmed(source: ComposeSource, texts: Mapping[str, str]) -> ComposeSource:

@@ -15,8 +15,8 @@ import yaml
 from requorum.init.errors import InitError, NeedsAnsibleError
 from requorum.parsing import bounded_yaml
 from requorum.parsing.bounded_yaml import NO_YAML, locate_error, without_tabs
+from requorum.platforms.ansible.facts import MAX_BYTES
 from requorum.platforms.ansible.inventory import VAULT, YAML_SUFFIXES
-from requorum.platforms.ansible.reader import MAX_BYTES
 
 
 @dataclass(frozen=True, slots=True)

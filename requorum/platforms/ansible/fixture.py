@@ -14,10 +14,9 @@ from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.platforms.ansible import edits
 from requorum.platforms.ansible.changes import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
-from requorum.platforms.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record
+from requorum.platforms.ansible.facts import BY_HAND, RECORD_NAME, AnsibleFile, Original, parse_record, read
 from requorum.platforms.ansible.groups import NotEditableError
 from requorum.platforms.ansible.inventory import GROUP
-from requorum.platforms.ansible.reader import read
 from requorum.problems import Problem
 from requorum.remote import UnexpectedOutputError
 

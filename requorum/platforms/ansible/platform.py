@@ -10,10 +10,9 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.platform import Platform
 from requorum.engine.run import Run
 from requorum.platforms.ansible import edits
-from requorum.platforms.ansible.facts import AnsibleFile
+from requorum.platforms.ansible.facts import AnsibleFile, read
 from requorum.platforms.ansible.fixture import AnsibleGroup, surveyed_file
 from requorum.platforms.ansible.inventory import GROUP
-from requorum.platforms.ansible.reader import read
 from requorum.problems import Problem
 
 

@@ -10,8 +10,7 @@ from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.parsing.urls import without_credentials
 from requorum.platforms.kubernetes import api, manifest
-from requorum.platforms.kubernetes.components import KUBELET, PIDS, manifest_path, parked_path
-from requorum.platforms.kubernetes.facts import ControlPlaneHost
+from requorum.platforms.kubernetes.facts import KUBELET, PIDS, ControlPlaneHost, manifest_path, parked_path
 
 _ACTIVE, _PARKED = manifest_path("$name"), parked_path("$name")
 _SYNC = f"sync {KUBEADM.directory} {KUBEADM.parked_directory}"

@@ -29,8 +29,7 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.platforms.base import ClientFixture
 from requorum.platforms.kubernetes import operations
-from requorum.platforms.kubernetes.components import API, COMPONENTS, manifest_path
-from requorum.platforms.kubernetes.facts import ControlPlaneHost, control_plane_of
+from requorum.platforms.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
 from requorum.platforms.kubernetes.verify import Verifier
 from requorum.problems import Problem
 

@@ -16,8 +16,7 @@ from requorum.platforms.kubernetes.changes import (
     StartComponents,
     StopComponents,
 )
-from requorum.platforms.kubernetes.components import API, CONTROLLERS, parked_path
-from requorum.platforms.kubernetes.facts import control_plane_of
+from requorum.platforms.kubernetes.facts import API, CONTROLLERS, control_plane_of, parked_path
 from requorum.platforms.kubernetes.manifest import ManifestError
 
 GRACE_SECONDS = 5

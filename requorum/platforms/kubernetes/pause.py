@@ -15,8 +15,14 @@ from requorum.changes import Change
 from requorum.engine.run import Run
 from requorum.facts.state.transactions import prefix_end, read_range
 from requorum.platforms.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
-from requorum.platforms.kubernetes.components import API, MANAGER, manifest_path, restart_command
-from requorum.platforms.kubernetes.facts import ControlPlaneHost, control_plane_of
+from requorum.platforms.kubernetes.facts import (
+    API,
+    MANAGER,
+    ControlPlaneHost,
+    control_plane_of,
+    manifest_path,
+    restart_command,
+)
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.kubernetes.operations import GRACE_SECONDS
 from requorum.problems import Problem

@@ -14,8 +14,7 @@ from requorum.facts.clients import ClientState
 from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
 from requorum.facts.host import HostFacts
 from requorum.platforms.kubernetes.changes import StartComponents
-from requorum.platforms.kubernetes.components import API, manifest_path
-from requorum.platforms.kubernetes.facts import COMMAND, LISTED_COMMAND, ControlPlaneHost, parse
+from requorum.platforms.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.remote import Output, UnexpectedOutputError
 

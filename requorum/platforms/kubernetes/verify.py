@@ -13,8 +13,14 @@ from requorum import progress
 from requorum.engine.run import Run
 from requorum.platforms.kubernetes import api, objects
 from requorum.platforms.kubernetes.api import Lease
-from requorum.platforms.kubernetes.components import API, COMPONENTS, CONTROLLERS, log_command, restart_command
-from requorum.platforms.kubernetes.facts import ControlPlaneHost
+from requorum.platforms.kubernetes.facts import (
+    API,
+    COMPONENTS,
+    CONTROLLERS,
+    ControlPlaneHost,
+    log_command,
+    restart_command,
+)
 from requorum.platforms.kubernetes.objects import RESOURCES, Listing, Resource
 from requorum.problems import Problem
 from requorum.remote import harmless

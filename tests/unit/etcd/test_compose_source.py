@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.etcd.config.compose.project import Created
-from requorum.etcd.config.compose.rendered import Mount, Rendered
+from requorum.etcd.config.compose.project import Created, Mount, Rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.manual_force import unforced_files

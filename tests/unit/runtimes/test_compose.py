@@ -9,8 +9,7 @@ import pytest
 from requorum import operations
 from requorum.diagnosis.health import boot_state_note
 from requorum.diagnosis.keep_stopped import stays_stopped
-from requorum.etcd.config.compose.project import Difference, Project
-from requorum.etcd.config.compose.rendered import Mount, Rendered
+from requorum.etcd.config.compose.project import Difference, Mount, Project, Rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.facts.host import HostFacts
 from requorum.runtimes.compose.changes import force_changes

@@ -1,13 +1,19 @@
-"""The Compose project that describes a member, and the container that was created from it."""
+"""The Compose project that describes a member, the container that was created from it, and what Compose reports about it.
+
+Nothing about another service is kept.
+"""
 
 from __future__ import annotations
 
+import json
+import posixpath
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from requorum.etcd.config.model import Port
+from requorum.etcd.config.model import ConfigError, Port, parse_hosts
+from requorum.etcd.config.volumes import Volume, directory_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,3 +79,94 @@ class Difference(NamedTuple):
     """A phrase that completes "would change". It contains no secret."""
     may_be_repair: bool = False
     """An unfinished repair may have made this edit."""
+
+
+class Mount(NamedTuple):
+    """One mount of the service."""
+
+    target: str
+    source: str = ""
+    """The path on the host; empty if there is none that outlasts the container."""
+    volume: str = ""
+    """Docker's name of a named volume."""
+    is_anonymous: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Rendered:
+    """A service after Compose has merged and interpolated its files."""
+
+    image: str
+    container: str
+    restart: str = "no"
+    user: str = ""
+    directory: str = ""
+    hostname: str = ""
+    mounts: tuple[Mount, ...] = ()
+    has_volumes_from: bool = False
+    ports: tuple[Port, ...] = ()
+    is_isolated: bool = False
+    """It does not share the host's network, so the host can rely only on its published ports."""
+    hosts: tuple[tuple[str, str], ...] = ()
+    """The pairs of name and address in `extra_hosts`."""
+    entrypoint: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
+    command: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+
+
+def parse_rendered(output: str, project: Project, volumes: Mapping[str, Volume]) -> Rendered:
+    """Parse the output of `docker compose config --format json`, given what Docker reports about volumes. Raises ConfigError."""
+    try:
+        return _service(json.loads(output.replace("$$", "$")), project, volumes)
+    except (ValueError, KeyError, TypeError, AttributeError):
+        raise ConfigError(f"`docker compose config` did not describe the service {project.service} in JSON.") from None
+
+
+def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volume]) -> Rendered:
+    service, name = whole["services"][project.service], f"{project.name}-{project.service}"
+    mode, hosts = service.get("network_mode", "bridge"), service.get("extra_hosts") or ()
+    networks = [(whole.get("networks") or {}).get(one) or {} for one in service.get("networks") or ()]
+    entries = [f"{host}={address}" for host, address in hosts.items()] if isinstance(hosts, dict) else hosts
+    can_publish = mode != "host" and any(one.get("driver") not in ("macvlan", "ipvlan") for one in networks or [{}])
+    return Rendered(
+        image=service.get("image") or name,
+        container=service.get("container_name") or f"{name}-1",
+        restart=service.get("restart") or "no",
+        user=service.get("user", ""),
+        directory=service.get("working_dir", ""),
+        hostname=service.get("hostname", ""),
+        mounts=tuple(_mounts(service, whole, volumes)),
+        has_volumes_from=bool(service.get("volumes_from")),
+        ports=tuple(
+            Port(one.get("host_ip", ""), int(one["published"]), int(one["target"]))
+            for one in service.get("ports") or ()
+            if can_publish and one.get("protocol", "tcp") == "tcp" and str(one.get("published")).isdecimal()
+        ),
+        is_isolated=mode != "host",
+        hosts=tuple(sorted(parse_hosts(entries))),
+        entrypoint=None if service.get("entrypoint") is None else tuple(service["entrypoint"]),
+        command=None if service.get("command") is None else tuple(service["command"]),
+        environment={key: value for key, value in (service.get("environment") or {}).items() if value is not None},
+    )
+
+
+def _mounts(service: dict[str, Any], whole: dict[str, Any], volumes: Mapping[str, Volume]) -> Iterator[Mount]:
+    for one in service.get("volumes") or ():
+        target = posixpath.normpath(one["target"])
+        if one["type"] == "bind":
+            yield Mount(target, posixpath.normpath(one["source"]))
+        elif one["type"] == "volume" and one.get("source"):
+            volume = whole["volumes"][one["source"]]
+            source, exists = volumes.get(volume["name"], Volume(""))
+            if not exists:  # The options in the file count only when Compose creates the volume.
+                source = directory_of(source, volume.get("driver", "local"), volume.get("driver_opts") or {})
+            subpath = (one.get("volume") or {}).get("subpath", "")
+            yield Mount(target, source and posixpath.normpath(f"{source}/{subpath}"), volume["name"])
+        else:
+            yield Mount(target, is_anonymous=one["type"] == "volume")
+    for one in service.get("tmpfs") or ():
+        yield Mount(one.partition(":")[0])
+    for kind, directory in (("secrets", "/run/secrets"), ("configs", "/")):
+        for one in service.get(kind) or ():
+            target = posixpath.join(directory, one.get("target") or one["source"])
+            yield Mount(target, whole[kind][one["source"]].get("file", ""))

@@ -12,8 +12,7 @@ from typing import Literal
 
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
-from requorum.etcd.config.compose.project import Created, Difference, Project
-from requorum.etcd.config.compose.rendered import Rendered
+from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered
 from requorum.etcd.config.compose.services import Services
 from requorum.etcd.config.model import (
     URL_SETTINGS,

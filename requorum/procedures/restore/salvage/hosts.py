@@ -32,8 +32,7 @@ from requorum.procedures.restore.snapshots.search import search_backups, search_
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.salvage.advice import RECOVERY
-from requorum.salvage.bases import Base, Bases
-from requorum.salvage.member import Member
+from requorum.salvage.bases import Base, Bases, Member
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 _OLD_COPIES = 6

@@ -28,10 +28,9 @@ from requorum.remote.temp_dir import CONTROL_NODE_LABEL
 from requorum.rescued import UNCERTAIN_KEYS
 from requorum.salvage.advice import RECOVERY, Advice
 from requorum.salvage.last_resort import list_uncertain, summarize
-from requorum.salvage.release import find_writer
 from requorum.salvage.rescue.result import Rescue
 from requorum.salvage.sandbox import OF_ONE_BASE
-from requorum.salvage.sources import Replay, Sources
+from requorum.salvage.sources import Replay, Sources, find_writer
 
 _OF_ONE_HOST = ("replay-no-space", "replay-no-memory", "etcd-missing", "snapshot-too-new")
 """The problems after which another host is tried."""

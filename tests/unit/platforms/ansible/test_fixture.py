@@ -13,9 +13,8 @@ from requorum.changes.executor import ChangeStoppedError, Model
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run, new_run
-from requorum.platforms.ansible.facts import RECORD_NAME, Original
+from requorum.platforms.ansible.facts import RECORD_NAME, Original, read
 from requorum.platforms.ansible.fixture import AnsibleGroup
-from requorum.platforms.ansible.reader import read
 from requorum.platforms.registry import platforms_for
 from requorum.remote import UnexpectedOutputError
 from tests.unit.builders import emptied, healthy, inventory, members, name, names, survey

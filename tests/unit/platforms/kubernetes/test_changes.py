@@ -17,7 +17,7 @@ from requorum.platforms.kubernetes.changes import (
     StartComponents,
     StopComponents,
 )
-from requorum.platforms.kubernetes.components import API, COMPONENTS
+from requorum.platforms.kubernetes.facts import API, COMPONENTS
 from requorum.platforms.openshift.facts import COMMAND as OPENSHIFT
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote.recording import recorded_output

@@ -19,8 +19,7 @@ from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RepairWork
 from requorum.platforms.kubernetes import manifest
-from requorum.platforms.kubernetes.components import API, COMPONENTS
-from requorum.platforms.kubernetes.facts import ControlPlaneHost
+from requorum.platforms.kubernetes.facts import API, COMPONENTS, ControlPlaneHost
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.kubernetes.platform import KubernetesPlatform
 from tests.unit.builders import (

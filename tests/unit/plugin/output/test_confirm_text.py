@@ -17,8 +17,7 @@ from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Baseline
 from requorum.inventory import HostGroup, Inventory, PlainHost
-from requorum.platforms.ansible.facts import RECORD_NAME, Original
-from requorum.platforms.ansible.reader import read
+from requorum.platforms.ansible.facts import RECORD_NAME, Original, read
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.registry import platforms_for

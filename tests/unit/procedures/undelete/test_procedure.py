@@ -18,7 +18,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.facts.state.transactions import Pair
 from requorum.platforms.kubernetes import pause
-from requorum.platforms.kubernetes.components import API, MANAGER
+from requorum.platforms.kubernetes.facts import API, MANAGER
 from requorum.platforms.registry import platforms_for
 from requorum.procedures import inspection
 from requorum.procedures.undelete import old_keys, written_keys

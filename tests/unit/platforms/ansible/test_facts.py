@@ -10,9 +10,8 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError
-from requorum.platforms.ansible import reader as ansible_reader
 from requorum.platforms.ansible.changes import CopyLocalFile, EditLocalFile
-from requorum.platforms.ansible.facts import RECORD_NAME, Original
+from requorum.platforms.ansible.facts import RECORD_NAME, Original, read
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
 
 TEXT = b"# \xe9\n[etcd]\r\na ansible_ssh_pass=hush\nb\n"
@@ -50,7 +49,7 @@ def test_a_dynamic_or_encrypted_inventory_is_not_edited(
     hosts: Path, modify: Callable[[Path], object], aside: str
 ) -> None:
     modify(hosts)
-    found = ansible_reader.read(hosts, hosts.parent)
+    found = read(hosts, hosts.parent)
     assert aside in found.manual_reason
     assert not found.error
     assert not found.editable
@@ -72,13 +71,13 @@ def test_a_dynamic_or_encrypted_inventory_is_not_edited(
 )
 def test_an_unreadable_inventory_is_reported(hosts: Path, modify: Callable[[Path], object], wrong: str) -> None:
     modify(hosts)
-    found = ansible_reader.read(hosts, hosts.parent)
+    found = read(hosts, hosts.parent)
     assert wrong in found.error
     assert found.advice
 
 
 def test_the_file_and_its_saved_original_are_read(hosts: Path) -> None:
-    found = ansible_reader.read(hosts, hosts.parent)
+    found = read(hosts, hosts.parent)
     assert found.editable
     assert found.sha256 == hashlib.sha256(TEXT).hexdigest()
     assert found.mode == "640"
@@ -86,13 +85,13 @@ def test_the_file_and_its_saved_original_are_read(hosts: Path) -> None:
     copy.write_bytes(TEXT)
     kept = Original(str(hosts), "r1", "copy", found.sha256, "640", "0:0", ("a",))
     (hosts.parent / RECORD_NAME).write_text(kept.text())
-    assert ansible_reader.read(hosts, hosts.parent).record == kept
+    assert read(hosts, hosts.parent).record == kept
     copy.write_bytes(TEXT + b"#")
-    assert "has changed" in ansible_reader.read(hosts, hosts.parent).error
+    assert "has changed" in read(hosts, hosts.parent).error
     copy.unlink()
-    assert "original cannot be read" in ansible_reader.read(hosts, hosts.parent).error
+    assert "original cannot be read" in read(hosts, hosts.parent).error
     (hosts.parent / RECORD_NAME).write_text(kept.text().replace(str(hosts), "/another"))
-    assert ansible_reader.read(hosts, hosts.parent).record is None
+    assert read(hosts, hosts.parent).record is None
 
 
 def edit(hosts: Path, after: str = "[etcd]\na ansible_ssh_pass=hush\n") -> EditLocalFile:
