@@ -15,7 +15,7 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from requorum import progress
-from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
+from requorum.etcd.storage.backend import find_buckets, read_buckets, read_image, revision_of, user_key
 from requorum.etcd.storage.bolt_check import PageCheck
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
@@ -66,7 +66,7 @@ class SnapshotStore:
         """With `up_to`, the keys are those at that revision, which must not be compacted."""
         self._image, self._up_to = image, up_to
         self._meta = newest_meta(image[:HEAD])
-        self._buckets = buckets_of(list(scan(image, self._meta, Bucket(self._meta.root, None))))
+        self._buckets = find_buckets(image, self._meta)
         if _KEYS not in self._buckets or b"meta" not in self._buckets:
             raise DataError("it is a bbolt database, but it lacks etcd's buckets `key` and `meta`")
         self.db = read_image(image)
@@ -98,8 +98,7 @@ class SnapshotStore:
         return pages, records
 
     def contents(self) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
-        """Return the keys and values of each bucket."""
-        return {name: map(_key_and_value, scan(self._image, self._meta, one)) for name, one in self._buckets.items()}
+        return read_buckets(self._image)
 
     @property
     def etcd_version(self) -> str:

@@ -8,8 +8,7 @@ from pathlib import Path
 from requorum import progress
 from requorum.backups.snapshot_file import FileImage, open_store
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import revision_of
-from requorum.etcd.storage.expected_state import read_buckets
+from requorum.etcd.storage.backend import read_buckets, revision_of
 from requorum.etcd.storage.protobuf import encode
 from requorum.salvage.rescue.bolt_writer import write_database
 

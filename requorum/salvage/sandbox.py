@@ -18,7 +18,7 @@ from requorum.backups.snapshot_file import SnapshotError, read_file, read_local
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.storage.wal.log import Entry, entries_above
 from requorum.etcd.storage.wal.sandbox_log import SandboxLog
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
@@ -127,9 +127,7 @@ class Sandbox(ABC):
 def _above(index: int, entries: Iterable[Entry]) -> Iterator[Entry]:
     """Yield the entries above an index. Raises DataError at a gap, which their new indexes would hide from etcd."""
     with progress.task("Prepare the WAL for the sandbox", unit="entries") as task:
-        for expected, entry in enumerate((one for one in entries if one.index > index), index + 1):
-            if entry.index != expected:
-                raise DataError(f"expected the entry {expected} of the WAL, found {entry.index}")
+        for entry in entries_above(index, entries):
             task.advance(1)
             yield entry
 

@@ -7,13 +7,14 @@ Buckets and keys, in 3.2 to 3.5: etcd's `schema` package (bucket.go, membership.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import TypeVar
 
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
-from requorum.etcd.storage.bolt_pages import BUCKET, HEAD, Bucket, Item, bucket
-from requorum.etcd.storage.bolt_reader import Image, Range, Reader
+from requorum.etcd.storage.bolt_pages import BUCKET, HEAD, Bucket, Item, Meta, bucket, newest_meta
+from requorum.etcd.storage.bolt_reader import Image, Range, Reader, scan
 from requorum.etcd.storage.errors import JSON_ERRORS, DataError
 from requorum.etcd.storage.protobuf import parse, varint
 
@@ -85,7 +86,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
     """
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
-    buckets = buckets_of((yield from reader.items({b"": Bucket(reader.meta.root, None)}))[b""])
+    buckets = yield from find_remote_buckets(reader)
     found = yield from reader.items(
         {name: buckets[name] for name in (*SMALL, b"key") if name in buckets}, last_of=b"key"
     )
@@ -124,7 +125,7 @@ def read_record(up_to: bytes) -> Generator[list[Range], list[bytes], Item | None
     """
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
-    buckets = buckets_of((yield from reader.items({b"": Bucket(reader.meta.root, None)}))[b""])
+    buckets = yield from find_remote_buckets(reader)
     return (yield from reader.last_up_to(up_to, buckets[b"key"])) if b"key" in buckets else None
 
 
@@ -167,6 +168,20 @@ def read_image(image: Image) -> Db:
 def buckets_of(root: list[Item]) -> dict[bytes, Bucket]:
     """Return the buckets among the root bucket's items, by name."""
     return {name: bucket(name, value) for flags, name, value in root if flags & BUCKET}
+
+
+def find_remote_buckets(reader: Reader) -> Generator[list[Range], list[bytes], dict[bytes, Bucket]]:
+    return buckets_of((yield from reader.items({b"": Bucket(reader.meta.root, None)}))[b""])
+
+
+def find_buckets(image: Image, meta: Meta) -> dict[bytes, Bucket]:
+    return buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
+
+
+def read_buckets(image: Image) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
+    """Return the keys and values of each bucket. They are read on demand, which raises DataError for damage."""
+    meta = newest_meta(image[:HEAD])
+    return {name: map(itemgetter(1, 2), scan(image, meta, one)) for name, one in find_buckets(image, meta).items()}
 
 
 def _compacted(meta: dict[bytes, bytes]) -> int:

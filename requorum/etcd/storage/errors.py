@@ -14,5 +14,9 @@ class ConcurrentWriteError(DataError):
     """etcd committed to the database while it was being read."""
 
 
+class GapError(DataError):
+    """An entry is missing among those that are to be applied."""
+
+
 class FalseEndError(DataError):
     """Damage in a WAL looks like its end. etcd may start, and drop the records that follow."""

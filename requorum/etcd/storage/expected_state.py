@@ -7,19 +7,18 @@ import gzip
 import hashlib
 import json
 import zlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from requorum.etcd.storage.backend import Db, buckets_of, read_image, revision_of
-from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
-from requorum.etcd.storage.bolt_reader import Image, scan
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.backend import Db, read_buckets, read_image, revision_of
+from requorum.etcd.storage.bolt_reader import Image
+from requorum.etcd.storage.errors import DataError, GapError
 from requorum.etcd.storage.mvcc import NOSPACE, Key, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import parse, signed
-from requorum.etcd.storage.requests import Sender, read_request, read_sender
+from requorum.etcd.storage.requests import read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
 
@@ -91,17 +90,13 @@ def apply_entries(store: Keyspace, db: Db, entries: Iterable[Entry], commit: int
     applied = db.consistent_index or 0
     gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED))
     last = applied
-    for entry in entries:
-        if not applied < entry.index <= commit:
-            continue
-        if entry.index != last + 1:
-            raise DataError(f"expected the entry {last + 1} of the WAL, found {entry.index}: older segments are needed")
-        last = entry.index
-        if not entry.type:
-            try:
-                gate.apply(read_request(entry.data), read_sender(entry.data) if gate.auth else Sender())
-            except DataError as error:
-                raise DataError(f"WAL entry {entry.index}: {error}") from None
+    try:
+        for entry in gate.replay((one for one in entries if one.index <= commit), applied):
+            last = entry.index
+    except GapError as error:
+        raise DataError(f"{error}: older segments are needed") from None
+    except DataError as error:
+        raise DataError(f"WAL entry {last + 1}: {error}") from None
     if last < commit:
         raise DataError(f"expected the WAL to reach entry {commit}, found {last} as the last one")
     return Prediction(store.revision, store.keys, needs_login=gate.auth is not None)
@@ -134,13 +129,6 @@ def load_keys(image: Image, store: Keyspace) -> None:
         name, key = found.bytes(1), Key(found.number(2), main, found.number(4), signed(found.number(6)))
         # `snapshot restore --bump-revision` leaves a record without a name, which clients do not see.
         store.load_record(main, name, key if name and not tombstone else None, found.bytes(5))
-
-
-def read_buckets(image: Image) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
-    """Return the keys and values of each bucket. They are read on demand, which raises DataError for damage."""
-    meta = newest_meta(image[:HEAD])
-    buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
-    return {name: (item[1:] for item in scan(image, meta, one)) for name, one in buckets.items()}
 
 
 WITH_LEASES = "--keys-only --sort-by=VALUE"

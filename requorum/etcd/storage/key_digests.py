@@ -6,15 +6,13 @@ import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from requorum.etcd.storage.backend import buckets_of, read_image, revision_of
-from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
-from requorum.etcd.storage.bolt_reader import Image, scan
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.backend import read_buckets, read_image, revision_of
+from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.expected_state import read_keyspace
 from requorum.etcd.storage.mvcc import compared_ranges
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import parse
-from requorum.etcd.storage.requests import Sender, read_request, read_sender
+from requorum.etcd.storage.requests import read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
 
@@ -55,21 +53,16 @@ def read_digests(image: Image, entries: Iterable[Entry], version: str, revision:
     store = read_keyspace(image, lambda key: any(key in one for one in ranges))
     store.wants_value = lambda key: True
     gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED))
-    for index, entry in enumerate((e for e in entries if e.index > applied), applied + 1):
+    for _ in gate.replay(entries, applied):
         if store.revision == revision:
             break
-        if entry.index != index:
-            raise DataError(f"expected the entry {index} of the WAL, found {entry.index}")
-        if not entry.type:
-            gate.apply(read_request(entry.data), read_sender(entry.data) if gate.auth else Sender())
     values = _stored(image, db.revision) | {key: digest(value) for key, value in store.values.items()}
     return KeyDigests(store.revision, {key: values[key] for key in store.keys})
 
 
 def _stored(image: Image, revision: int) -> dict[bytes, bytes]:
-    meta, values = newest_meta(image[:HEAD]), dict[bytes, bytes]()
-    buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
-    for _, item, record in scan(image, meta, buckets[b"key"]) if b"key" in buckets else ():
+    values: dict[bytes, bytes] = {}
+    for item, record in read_buckets(image).get(b"key", ()):
         main, is_tombstone = revision_of(item)
         if main > revision:
             break

@@ -6,12 +6,26 @@ Source: etcd's etcdserver/apply_auth.go and auth/store.go.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from requorum.etcd.storage.auth_store import READ, ROOT, WRITE, AuthStore, User, name_in, read_permission
 from requorum.etcd.storage.mvcc import Keyspace, as_replayed
 from requorum.etcd.storage.protobuf import parse
-from requorum.etcd.storage.requests import Auth, Delete, Operation, Put, Range, Request, Revoke, Sender, Txn
+from requorum.etcd.storage.requests import (
+    Auth,
+    Delete,
+    Operation,
+    Put,
+    Range,
+    Request,
+    Revoke,
+    Sender,
+    Txn,
+    read_request,
+    read_sender,
+)
+from requorum.etcd.storage.wal.log import Entry, entries_above
 from requorum.etcd.versions import Capabilities
 
 
@@ -25,6 +39,13 @@ class Gate:
     etcd: Capabilities
     dormant: AuthStore | None = None
     """The users and roles while authentication is disabled. Without them, `auth enable` cannot be predicted."""
+
+    def replay(self, entries: Iterable[Entry], applied: int) -> Iterator[Entry]:
+        """Apply the entries above an index, and yield each once it has taken effect. Raises DataError."""
+        for entry in entries_above(applied, entries):
+            if not entry.type:
+                self.apply(read_request(entry.data), read_sender(entry.data) if self.auth else Sender())
+            yield entry
 
     def apply(self, request: Request, sender: Sender) -> None:
         """Apply one request if its sender is permitted to. Raises DataError if its effect cannot be predicted."""

@@ -13,8 +13,8 @@ from collections.abc import Generator, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from requorum.etcd.storage.backend import Db, buckets_of
-from requorum.etcd.storage.bolt_pages import HEAD, Bucket
+from requorum.etcd.storage.backend import Db, find_remote_buckets
+from requorum.etcd.storage.bolt_pages import HEAD
 from requorum.etcd.storage.bolt_reader import Range, Reader
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import WITH_LEASES, Prediction, apply_entries, empty_keyspace, key_in
@@ -130,7 +130,7 @@ def read_leases() -> Generator[list[Range], list[bytes], frozenset[int]]:
     """Read the IDs of a database's leases. The protocol is that of `read_db`."""
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
-    buckets = buckets_of((yield from reader.items({b"": Bucket(reader.meta.root, None)}))[b""])
+    buckets = yield from find_remote_buckets(reader)
     found = (yield from reader.items({b"": buckets[b"lease"]}))[b""] if b"lease" in buckets else []
     return frozenset(int.from_bytes(key, "big", signed=True) for _, key, _ in found)
 

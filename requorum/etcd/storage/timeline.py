@@ -14,14 +14,14 @@ from dataclasses import dataclass, field
 
 from requorum import progress
 from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
-from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.backend import read_buckets, read_image
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import empty_keyspace, load_keys, read_buckets
+from requorum.etcd.storage.expected_state import empty_keyspace, load_keys
 from requorum.etcd.storage.kubernetes_objects import Links, read_metadata
 from requorum.etcd.storage.mvcc import Key, KeyRange, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.requests import Put, Request, Revoke, Sender, read_request, read_sender
+from requorum.etcd.storage.requests import Put, Request, Revoke, read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, Capabilities, capabilities
 
@@ -127,16 +127,13 @@ def read_timeline(
     gate = Gate(store, db.auth if db else None, capabilities(version or NEWEST_REHEARSED), _users_and_roles(image))
     indexes, terms = array("Q", [applied]), array("Q", [(db.term or 0) if db else 0])
     with progress.task("Find the revisions in the WAL", total=total, unit="entries") as task:
-        for index, entry in enumerate((one for one in entries if one.index > applied), applied + 1):
-            if entry.index != index:
-                raise DataError(f"expected the entry {index} of the WAL, found {entry.index}")
-            before = store.revision
-            if not entry.type:
-                gate.apply(read_request(entry.data), read_sender(entry.data) if gate.auth else Sender())
-            if store.revision == before:
-                indexes[-1], terms[-1] = index, entry.term
+        revision = store.revision
+        for entry in gate.replay(entries, applied):
+            if store.revision == revision:
+                indexes[-1], terms[-1] = entry.index, entry.term
             else:
-                indexes.append(index)
+                revision = store.revision
+                indexes.append(entry.index)
                 terms.append(entry.term)
             task.advance(1)
     events = tuple(store.deletions), tuple(store.terminations)

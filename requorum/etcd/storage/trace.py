@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import TypeAlias
 
-from requorum.etcd.storage.backend import Db, buckets_of, revision_of
+from requorum.etcd.storage.backend import Db, find_buckets, revision_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Meta, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, scan
 from requorum.etcd.storage.mvcc import MAX_LEASE_SECONDS, KeyRange
@@ -60,7 +60,7 @@ class Trace:
 
     def __init__(self, image: Image, db: Db, stretch: Stretch) -> None:
         meta = newest_meta(image[:HEAD])
-        buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
+        buckets = find_buckets(image, meta)
         leases = scan(image, meta, buckets[b"lease"]) if b"lease" in buckets else ()
         self.has_match = False
         """A stored put was traced to an entry."""

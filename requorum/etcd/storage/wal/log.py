@@ -6,14 +6,14 @@ Format: etcd's `wal` package (record.proto, decoder.go, `ReadAll`) and raft.prot
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
 from typing import TypeAlias
 
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import DataError, GapError
 from requorum.etcd.storage.protobuf import Message, parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes
 from requorum.etcd.storage.wal.decode import Content, StateFields, read_entry, read_state, release
@@ -111,6 +111,17 @@ class Entry:
     term: int
     type: int
     data: bytes
+
+
+def entries_above(applied: int, entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the entries above an index. Raises GapError unless they follow it without a gap."""
+    expected = applied + 1
+    for entry in entries:
+        if entry.index == expected:
+            yield entry
+            expected += 1
+        elif entry.index > applied:
+            raise GapError(f"expected the entry {expected} of the WAL, found {entry.index}")
 
 
 @dataclass(frozen=True)
