@@ -13,6 +13,7 @@ from typing import Any
 import yaml
 
 from requorum.parsing.urls import HIDDEN
+from requorum.parsing.words import line_at
 
 NO_YAML = (yaml.MarkedYAMLError, yaml.reader.ReaderError)
 """The exceptions that PyYAML raises for invalid YAML."""
@@ -63,6 +64,11 @@ def compose(
     check_limits(text, max_aliased)
     root: yaml.Node | None = yaml.compose(text, loader)
     return root
+
+
+def compose_config(text: str, loader: type[yaml.SafeLoader] = yaml.SafeLoader) -> yaml.Node | None:
+    """Like `compose`, for a configuration file of a program that accepts tabs between tokens."""
+    return compose(without_tabs(text), loader=loader, max_aliased=MAX_ALIASED_IN_CONFIG)
 
 
 def load(text: str, *, loader: type[yaml.SafeLoader] = yaml.SafeLoader, max_aliased: int = MAX_ALIASED) -> Any:
@@ -137,9 +143,7 @@ def without_tabs(text: str) -> str:
 def locate_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderError) -> tuple[int, str]:
     """Return the line to fix (from 1) and what was found there."""
     if isinstance(error, yaml.reader.ReaderError):
-        return text.count(
-            "\n", 0, error.position
-        ) + 1, "a byte that is not UTF-8, or a character that YAML does not allow"
+        return line_at(text, error.position), "a byte that is not UTF-8, or a character that YAML does not allow"
     if error.context in _NOTICED_LATER and error.context_mark:
         return error.context_mark.line + 1, _NOTICED_LATER[error.context]
     mark = error.problem_mark or error.context_mark

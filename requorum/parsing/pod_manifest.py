@@ -5,9 +5,9 @@ from __future__ import annotations
 import yaml
 from yaml.constructor import SafeConstructor
 
-from requorum.parsing import bounded_yaml
-from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, NO_YAML, locate_error, without_tabs
+from requorum.parsing.bounded_yaml import NO_YAML, compose_config, locate_error
 from requorum.parsing.errors import FileContentError
+from requorum.parsing.yaml_nodes import child, items, line_of, named_values
 
 
 class ManifestError(FileContentError):
@@ -17,7 +17,7 @@ class ManifestError(FileContentError):
 def root_of(text: str, path: str = "") -> yaml.Node:
     """Return the root of a manifest. Raises ManifestError."""
     try:
-        root = bounded_yaml.compose(without_tabs(text), max_aliased=MAX_ALIASED_IN_CONFIG)
+        root = compose_config(text)
     except NO_YAML as error:
         line, found = locate_error(text, error)
         raise ManifestError(f"{path}, line {line}: expected YAML, found {found}") from None
@@ -26,24 +26,11 @@ def root_of(text: str, path: str = "") -> yaml.Node:
     return root
 
 
-def child(node: yaml.Node | None, *keys: str) -> yaml.Node | None:
-    """Return the value below a path of keys; None if there is none."""
-    for name in keys:
-        pairs = node.value if isinstance(node, yaml.MappingNode) else []
-        node = next((value for key, value in reversed(pairs) if key.value == name), None)
-    return node
-
-
-def items(node: yaml.Node | None) -> list[yaml.Node]:
-    """Return the items of a list; none for any other node."""
-    return list(node.value) if isinstance(node, yaml.SequenceNode) else []
-
-
 def etcd_container(root: yaml.Node, path: str) -> yaml.MappingNode:
     """Return the pod's only container, or else the one called `etcd`. Raises ManifestError."""
     found: yaml.Node = root
     for name in ("spec", "containers"):
-        values = [v for k, v in found.value if k.value == name] if isinstance(found, yaml.MappingNode) else []
+        values = [value for key, value in named_values(found) if key == name]
         if len(values) != 1:
             raise unexpected(path, found, f"the field {name}", f"it {len(values)} times")
         found = values[0]
@@ -75,11 +62,10 @@ def volumes_of(root: yaml.Node, container: yaml.Node, path: str) -> tuple[tuple[
         )
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
         reason = repr(error) if isinstance(error, KeyError) else type(error).__name__  # the others may quote a value
-        raise unexpected(
-            path, container, "valid Kubernetes volumes in this pod", f"an invalid one ({reason})"
-        ) from None
+        found = f"an invalid one ({reason})"
+        raise unexpected(path, container, "valid Kubernetes volumes in this pod", found) from None
 
 
 def unexpected(path: str, node: yaml.Node, expected: str, found: str) -> ManifestError:
     """Return the error for a node, with its file and line."""
-    return ManifestError(f"{path}, line {node.start_mark.line + 1}: expected {expected}, found {found}")
+    return ManifestError(f"{path}, line {line_of(node)}: expected {expected}, found {found}")

@@ -46,6 +46,10 @@ def line_at(text: str, offset: int) -> int:
     return text.count("\n", 0, offset) + 1
 
 
+def newline_of(text: str) -> str:
+    return "\r\n" if "\r\n" in text else "\n"
+
+
 def splice(text: str, word: Word, value: str) -> str:
     """Return the text with only the differing middle of a word replaced, so that its quotes and line breaks stay.
 

@@ -31,8 +31,10 @@ from requorum.etcd.config.model import (
 from requorum.etcd.versions import capabilities
 from requorum.parsing import pod_manifest
 from requorum.parsing.env_file import Dialect
-from requorum.parsing.pod_manifest import ManifestError, child, items
+from requorum.parsing.pod_manifest import ManifestError
 from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.parsing.words import newline_of
+from requorum.parsing.yaml_nodes import child, is_plain_string, items, line_of
 
 FORCE_ITEM = "- --force-new-cluster"
 """The list item that follows `FORCE_MARK` while Requorum forces etcd."""
@@ -177,12 +179,12 @@ def with_force(text: str, path: str = "The manifest") -> str:
     """Return a manifest with `--force-new-cluster` as etcd's last argument, on lines of its own. Raises ConfigError."""
     text = without_force(text)
     found = _read(text, path)
-    last, newline = found.arguments[-1], _newline(text)
+    last, newline = found.arguments[-1], newline_of(text)
     at, indent = text.find("\n", _end(text, last)) + 1, _item_indent(text, last)
     forced = f"{text[:at]}{indent}{FORCE_MARK}{newline}{indent}{FORCE_ITEM}{newline}{text[at:]}"
     if indent is None or not at or not _has_effect(text, forced, path, "force-new-cluster", "true"):
         raise ConfigError(
-            f"{path}, line {last.start_mark.line + 1}: --force-new-cluster cannot be added. Write etcd's arguments as a "
+            f"{path}, line {line_of(last)}: --force-new-cluster cannot be added. Write etcd's arguments as a "
             "list with one `- ` item per line."
         )
     return forced
@@ -205,18 +207,18 @@ def _read(text: str, path: str) -> _Container:
     command, args = (items(child(node, key)) for key in ("command", "args"))
     words = (*command, *args)
     if odd := next((word for word in words if not isinstance(word, yaml.ScalarNode)), None):
-        raise ConfigError(f"{path}, line {odd.start_mark.line + 1}: expected an argument of etcd, found a collection.")
+        raise ConfigError(f"{path}, line {line_of(odd)}: expected an argument of etcd, found a collection.")
     program = words[0].value if words and not words[0].value.startswith("-") else ""
     flags = dict(_flags(words[bool(program) :], environment))
     if not words or (program and not _ETCD.fullmatch(posixpath.basename(program))):
-        line = (words[0] if words else node).start_mark.line + 1
+        line = line_of(words[0] if words else node)
         raise ConfigError(f"{path}, line {line}: expected a command that runs etcd directly, with a list of flags.")
     normal = tuple((posixpath.normpath(source), posixpath.normpath(target)) for source, target in volumes)
     return _Container(node, program, words, environment, flags, normal, parse_hosts(_host_aliases(root)))
 
 
 def _host_aliases(pod: yaml.Node) -> Iterator[str]:
-    for alias in items(child(child(pod, "spec"), "hostAliases")):
+    for alias in items(child(pod, "spec", "hostAliases")):
         if address := child(alias, "ip"):
             yield from (f"{name.value}={address.value}" for name in items(child(alias, "hostnames")))
 
@@ -230,7 +232,7 @@ def _environment(container: yaml.MappingNode) -> dict[str, _Written]:
         literal = node if isinstance(node, yaml.ScalarNode) else None
         value = _expand(literal.value, found) if literal else _UNKNOWN if child(entry, "valueFrom") else ""
         if value or name.value in found or not setting_of(name.value):  # etcd ignores an empty variable
-            found[name.value] = _Written(value, name.value, literal, (literal or name).start_mark.line + 1)
+            found[name.value] = _Written(value, name.value, literal, line_of(literal or name))
     return found
 
 
@@ -253,7 +255,7 @@ def _flags(words: tuple[yaml.Node, ...], environment: Mapping[str, _Written]) ->
             value, node, prefix = following.value, following, ""
         else:
             value, node, prefix = "true", word, f"{flag[0]}="
-        yield flag[1], _Written(_expand(value, environment), f"--{flag[1]}", node, node.start_mark.line + 1, prefix)
+        yield flag[1], _Written(_expand(value, environment), f"--{flag[1]}", node, line_of(node), prefix)
 
 
 def _with_setting(text: str, path: str, setting: str, value: str) -> str:
@@ -268,7 +270,7 @@ def _with_setting(text: str, path: str, setting: str, value: str) -> str:
     for edited in edits:
         if _has_effect(text, edited, path, setting, value):
             return edited
-    line = written.line if written else found.arguments[-1].start_mark.line + 1
+    line = written.line if written else line_of(found.arguments[-1])
     name = written.spelling if written else f"--{setting}"
     raise ConfigError(f"{path}, line {line}: {name} cannot be set without changing other values. Set it by hand.")
 
@@ -290,16 +292,15 @@ def _insertions(text: str, found: _Container, setting: str, value: str) -> Itera
                 yield f"{text[:end]}, {form}{text[end:]}"
             else:
                 at = end + len(re.split(r"\r?\n", text[end:], maxsplit=1)[0])
-                yield f"{text[:at]}{_newline(text)}{indent}- {form}{text[at:]}"
+                yield f"{text[:at]}{newline_of(text)}{indent}- {form}{text[at:]}"
 
 
 def _forms(value: str, like: yaml.Node) -> list[str]:
     """Return the ways to write a string, beginning with the style of another scalar."""
     style = like.style if isinstance(like, yaml.ScalarNode) else None
-    resolved = yaml.resolver.Resolver().resolve(yaml.ScalarNode, value, (True, False))  # type: ignore[no-untyped-call]
     if style == "'":
         return [f"'{value}'"]
-    return [value, json.dumps(value)] if style != '"' and str(resolved).endswith(":str") else [json.dumps(value)]
+    return [value, json.dumps(value)] if style != '"' and is_plain_string(value) else [json.dumps(value)]
 
 
 def _has_effect(text: str, edited: str, path: str, setting: str, value: str) -> bool:
@@ -338,7 +339,3 @@ def _item_indent(text: str, item: yaml.Node) -> str | None:
     start = item.start_mark.index
     found = re.fullmatch(r"( *)-[ \t]+", text[text.rfind("\n", 0, start) + 1 : start])
     return found[1] if found else None
-
-
-def _newline(text: str) -> str:
-    return "\r\n" if "\r\n" in text else "\n"

@@ -16,7 +16,7 @@ from requorum.etcd.config.traced import UNKNOWN, Span, Traced, given, of_word, p
 from requorum.parsing import unit_file
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.unit_file import Directive, UnitFileError
-from requorum.parsing.words import Word
+from requorum.parsing.words import Word, newline_of
 
 _FIXED_SPECIFIERS = {
     "%": "%", "t": "/run", "S": "/var/lib", "C": "/var/cache", "L": "/var/log", "E": "/etc", "T": "/tmp", "V": "/var/tmp",
@@ -176,7 +176,7 @@ class Service:
     def _line_before(self, directive: Directive) -> Slot:
         text = self._files.texts[directive.path]
         start = text.rfind("\n", 0, text.rfind(directive.name, 0, directive.start)) + 1
-        quote, newline = '"' if directive.value.startswith('"') else "", "\r\n" if "\r\n" in text else "\n"
+        quote, newline = '"' if directive.value.startswith('"') else "", newline_of(text)
         return Slot(Span(directive.path, start, start), f"Environment={quote}{{variable}}={{value}}{quote}{newline}")
 
 

@@ -11,6 +11,8 @@ from requorum.etcd.config.command import Slot, Value
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import Char, Span, Splice
 from requorum.parsing import bounded_yaml
+from requorum.parsing.words import newline_of
+from requorum.parsing.yaml_nodes import is_plain_string, named_values, text_of
 
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
 _TLS_KEYS = ("cert-file", "key-file", "trusted-ca-file", "ca-file", "client-cert-auth", "auto-tls")
@@ -45,7 +47,7 @@ def changes(path: str, text: str, setting: str, value: str) -> Iterator[list[Spl
     parent = dict(_items(root)).get(section) if section else root
     node = dict(_items(parent)).get(key)
     is_string = setting not in _TYPED and not setting.endswith(("-auth", "-tls"))
-    forms = [value] if not is_string or _is_plain_string(value) else []
+    forms = [value] if not is_string or is_plain_string(value) else []
     if isinstance(node, yaml.ScalarNode) and node.style in ("'", '"') and is_string:
         forms.insert(0, f"{node.style}{value}{node.style}")
     for form in (*forms, f'"{value}"'):
@@ -58,14 +60,9 @@ def changes(path: str, text: str, setting: str, value: str) -> Iterator[list[Spl
             yield [_slot(path, text, parent, is_root=False).fill("", key, form)]
 
 
-def _is_plain_string(value: str) -> bool:
-    resolver = yaml.resolver.Resolver()
-    return str(resolver.resolve(yaml.ScalarNode, value, (True, False))).endswith(":str")  # type: ignore[no-untyped-call]
-
-
 def _slot(path: str, text: str, mapping: yaml.MappingNode, *, is_root: bool) -> Slot:
     """Return the end of the file, or else the place in front of a mapping's first key."""
-    newline = "\r\n" if "\r\n" in text else "\n"
+    newline = newline_of(text)
     first = mapping.value[0][0].start_mark if mapping.value else mapping.end_mark
     if mapping.flow_style:
         return Slot(Span(path, first.index, first.index), '"{setting}": {value}, ')
@@ -88,15 +85,14 @@ def _root(path: str, text: str) -> yaml.MappingNode:
 
 def _items(node: yaml.Node | None) -> list[tuple[str, yaml.Node]]:
     """Return the keys and values of a mapping, those merged in with `<<` first."""
-    pairs = node.value if isinstance(node, yaml.MappingNode) else []
-    own = [(key.value, value) for key, value in pairs if isinstance(key, yaml.ScalarNode)]
+    own = named_values(node)
     merged = [item for key, value in own if key == "<<" for item in _items(value)]
     return [*merged, *((key, value) for key, value in own if key != "<<")]
 
 
 def _value(path: str, text: str, key: str, node: yaml.Node) -> Value:
     if isinstance(node, yaml.ScalarNode):
-        value = "" if node.tag.endswith(":null") else node.value.strip()
+        value = text_of(node).strip()
         if node.tag.endswith(":bool"):
             value = "true" if value.lower() in ("true", "yes", "on") else "false"
     else:

@@ -16,7 +16,8 @@ from requorum.facts.containers.mounts import Volumes
 from requorum.parsing import bounded_yaml
 from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG, locate_error, without_tabs
 from requorum.parsing.pod_manifest import ManifestError as ManifestError
-from requorum.parsing.pod_manifest import child, etcd_container, root_of, volumes_of
+from requorum.parsing.pod_manifest import etcd_container, root_of, volumes_of
+from requorum.parsing.yaml_nodes import child
 
 SAVED_MANIFEST = "/var/lib/requorum/etcd.yaml"
 """Where a recovery saves the original manifest until the liveness probe is restored."""

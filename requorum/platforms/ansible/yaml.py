@@ -12,6 +12,7 @@ import yaml
 
 from requorum.parsing.bounded_yaml import NO_YAML, YamlLimitError, compose, locate_error, without_tabs
 from requorum.parsing.host_patterns import PatternError, expand
+from requorum.parsing.yaml_nodes import line_of, pairs
 from requorum.platforms.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
 
 _ALIAS = "!requorum-alias"
@@ -39,7 +40,7 @@ def parse(text: str) -> Groups:
     """Parse the file. Raises MalformedError, or NotEditableError if the hosts are not on separate lines."""
     root = _root(text)
     if not isinstance(root, yaml.MappingNode):
-        raise MalformedError(_line(root), "a mapping of groups", "something else")
+        raise MalformedError(line_of(root), "a mapping of groups", "something else")
     if any(key.value == "plugin" for key, _ in root.value):
         raise NotEditableError("it configures an inventory plugin, which gets the hosts from another source")
     reader = _Reader(Groups(text), text.splitlines())
@@ -59,10 +60,6 @@ def _root(text: str) -> yaml.Node | None:
         raise kind(line, "YAML", found) from None
     except (ValueError, OverflowError):
         raise MalformedError(1, "YAML", "a number, date or escape that is not valid") from None
-
-
-def _line(node: yaml.Node | None) -> int:
-    return node.start_mark.line + 1 if node is not None else 1
 
 
 class _Reader:
@@ -85,14 +82,14 @@ class _Reader:
 
     def _hosts(self, group: str, node: yaml.Node) -> None:
         if isinstance(node, yaml.ScalarNode) and node.tag == _STR:
-            raise NotEditableError(f"line {_line(node)}: the host of {group} is text, not a mapping")
+            raise NotEditableError(f"line {line_of(node)}: the host of {group} is text, not a mapping")
         flow = isinstance(node, yaml.MappingNode) and bool(node.flow_style)
         for key, value in _pairs(node, f"the hosts of {group}"):
             pattern = _name(key, "the name of a host (numbers in quotes)")
             try:
                 hosts = expand(pattern)
             except PatternError as error:
-                raise MalformedError(_line(key), "a host name or a range", str(error)) from None
+                raise MalformedError(line_of(key), "a host name or a range", str(error)) from None
             self.groups.add(self._entry(group, pattern, hosts, key, value, flow))
 
     def _entry(
@@ -125,21 +122,19 @@ def _pairs(node: yaml.Node, what: str) -> list[tuple[yaml.Node, yaml.Node]]:
     if isinstance(node, yaml.ScalarNode) and node.tag == _NULL:
         return []
     if node.tag == _ALIAS:
-        raise NotEditableError(f"line {_line(node)}: {what} are an alias (*{node.value})")
+        raise NotEditableError(f"line {line_of(node)}: {what} are an alias (*{node.value})")
     if not isinstance(node, yaml.MappingNode):
-        raise MalformedError(_line(node), f"a mapping: {what}", "something else")
+        raise MalformedError(line_of(node), f"a mapping: {what}", "something else")
     if any(key.tag == _MERGE for key, _ in node.value):
-        raise NotEditableError(f"line {_line(node)}: {what} are merged from elsewhere (<<)")
+        raise NotEditableError(f"line {line_of(node)}: {what} are merged from elsewhere (<<)")
     return list(node.value)
 
 
 def _name(node: yaml.Node, what: str) -> str:
     if not isinstance(node, yaml.ScalarNode) or node.tag != _STR:
-        raise MalformedError(_line(node), what, "something else")
+        raise MalformedError(line_of(node), what, "something else")
     return str(node.value)
 
 
 def _variables(node: yaml.Node) -> tuple[tuple[str, str], ...]:
-    if not isinstance(node, yaml.MappingNode):
-        return ()
-    return tuple((str(k.value), str(v.value)) for k, v in node.value if isinstance(v, yaml.ScalarNode))
+    return tuple((str(k.value), str(v.value)) for k, v in pairs(node) if isinstance(v, yaml.ScalarNode))

@@ -16,17 +16,12 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from requorum.parsing.bounded_yaml import (
-    FAST_LOADER,
-    MAX_ALIASED_IN_CONFIG,
-    NO_YAML,
-    compose,
-    locate_error,
-    without_tabs,
-)
+from requorum.parsing.bounded_yaml import FAST_LOADER, NO_YAML, compose_config, locate_error
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
+from requorum.parsing.words import line_at
+from requorum.parsing.yaml_nodes import is_null, line_of, pairs, text_of
 
 PATH = "/etc/origin/master/master-config.yaml"
 KUBECONFIG = "/etc/origin/master/admin.kubeconfig"
@@ -98,7 +93,7 @@ class MasterConfig:
     def line_of(self, url: str) -> int:
         """Return the first line on which a URL is written. Raises StopIteration if it is not listed."""
         at = next(item.start for found in self.lists for item in found.items if url in item.urls)
-        return self.text.count("\n", 0, at) + 1
+        return line_at(self.text, at)
 
     def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:
         """Return the text in which each list has only the URLs that `keep` accepts, followed by those that `added` returns.
@@ -128,11 +123,9 @@ class MasterConfig:
             content, rest_unchanged = {}, False
         wrong = next((one for one in self.lists if content.get(one.field) != wanted[one.field]), None)
         if wrong or not rest_unchanged:
-            line = self.text.count("\n", 0, (wrong or self.lists[0]).items[0].start) + 1
-            field = (wrong or self.lists[0]).field
-            raise _error(
-                line, f"each URL of {field} after its own dash, or all in brackets without comments", "another style"
-            )
+            faulty = wrong or self.lists[0]
+            expected = f"each URL of {faulty.field} after its own dash, or all in brackets without comments"
+            raise _error(line_at(self.text, faulty.items[0].start), expected, "another style")
 
     @property
     def uneditable(self) -> str:
@@ -162,7 +155,8 @@ def _content_without(text: str, fields: Collection[str]) -> object:
             return None
         if isinstance(node, yaml.MappingNode):
             return [
-                (content(key, ""), content(value, f"{at}.{_text(key)}".removeprefix("."))) for key, value in node.value
+                (content(key, ""), content(value, f"{at}.{text_of(key)}".removeprefix(".")))
+                for key, value in node.value
             ]
         if isinstance(node, yaml.SequenceNode):
             return [content(one, "[]") for one in node.value]
@@ -174,7 +168,7 @@ def _content_without(text: str, fields: Collection[str]) -> object:
 @lru_cache(maxsize=128)
 def _composed(text: str, verifying: bool) -> yaml.Node | None:
     """Parse YAML into nodes. Cached, because `uneditable` rereads its trial texts and masters often have identical files."""
-    return compose(without_tabs(text), loader=_LOADERS[verifying], max_aliased=MAX_ALIASED_IN_CONFIG)
+    return compose_config(text, _LOADERS[verifying])
 
 
 def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Sequence[str]) -> str:
@@ -197,7 +191,7 @@ def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Se
         elif found.flow:
             text = _without_flow_item(text, found, number, any(kept_before[:number]), bool(added))
         else:
-            start, end = _line_of(text, item.start)
+            start, end = _line_span(text, item.start)
             text = text[:start] + text[end:]
     return text
 
@@ -208,7 +202,7 @@ def _with_items(text: str, found: UrlList, added: Sequence[str]) -> str:
     written = [f"{last.quote}{url}{last.quote}" for url in added]
     if found.flow:
         return text[: last.end] + "".join(f", {one}" for one in written) + text[last.end :]
-    start, end = _line_of(text, last.start)
+    start, end = _line_span(text, last.start)
     lead = text[start : last.start]
     ending = text[start:end][len(text[start:end].rstrip(_BREAKS)) :] or "\n"
     before = text[:end] if text[:end].endswith(("\n", "\r")) else text[:end] + ending
@@ -225,7 +219,7 @@ def _without_flow_item(text: str, found: UrlList, number: int, kept_before: bool
     return text[: item.start] + text[item.end + (comma.end() if comma else 0) :]
 
 
-def _line_of(text: str, at: int) -> tuple[int, int]:
+def _line_span(text: str, at: int) -> tuple[int, int]:
     """Return the offsets at which the line containing `at` and the next line begin."""
     start = max(text.rfind(one, 0, at) for one in _BREAKS) + 1
     ends = re.compile(r"\r\n|\r|\n").search(text, at)
@@ -250,13 +244,11 @@ def parse(text: str, *, verifying: bool = False) -> MasterConfig:
         raise _error(max(1, info.start_mark.line) if info else 1, f"the field {URLS}", "no such field")
     overrides = [value for field in _OVERRIDES for value in _values(_node(root, field))]
     bound = _node(root, _ADDRESS)
-    address = _text(bound) or "0.0.0.0:8443"
+    address = text_of(bound) or "0.0.0.0:8443"
     port = address.rpartition(":")[2]
     if not port.isdigit():
-        raise _error(
-            bound.start_mark.line + 1 if bound else 1, f"a port at the end of {_ADDRESS}", repr(redact_value(address))
-        )
-    prefix = (_text(_node(root, _PREFIX)) or "kubernetes.io").strip("/")
+        raise _error(line_of(bound), f"a port at the end of {_ADDRESS}", repr(redact_value(address)))
+    prefix = (text_of(_node(root, _PREFIX)) or "kubernetes.io").strip("/")
     return MasterConfig(text, tuple(found for found in lists if found), tuple(overrides), int(port), prefix)
 
 
@@ -268,36 +260,28 @@ def _node(root: yaml.Node, field: str) -> yaml.Node | None:
     """Return the node of a dotted field, or None. Raises MasterConfigError for a duplicate key or an alias."""
     node: yaml.Node | None = root
     for part in field.split("."):
-        if not isinstance(node, yaml.MappingNode):
-            return None
-        found = [(key, value) for key, value in node.value if _text(key) == part]
+        found = [(key, value) for key, value in pairs(node) if text_of(key) == part]
         if len(found) > 1:
-            raise _error(found[1][0].start_mark.line + 1, f"{part} once", "it a second time")
+            raise _error(line_of(found[1][0]), f"{part} once", "it a second time")
         if found and found[0][1].start_mark.index < found[0][0].end_mark.index:
-            raise _error(found[0][0].start_mark.line + 1, f"the value of {part} written out", "an alias")
+            raise _error(line_of(found[0][0]), f"the value of {part} written out", "an alias")
         node = found[0][1] if found else None
     return node
 
 
-def _text(node: yaml.Node | None) -> str:
-    return str(node.value) if isinstance(node, yaml.ScalarNode) and not node.tag.endswith(":null") else ""
-
-
 def _values(node: yaml.Node | None) -> list[str]:
     if isinstance(node, yaml.SequenceNode):
-        return [_text(item) for item in node.value]
-    return [_text(node)] if _text(node) else []
+        return [text_of(item) for item in node.value]
+    return [text_of(node)] if text_of(node) else []
 
 
 def _url_list(root: yaml.Node, field: str) -> UrlList | None:
     node = _node(root, field)
-    if node is None or (field in SERVERS and (node.tag.endswith(":null") or node.value == [])):
+    if node is None or (field in SERVERS and (is_null(node) or node.value == [])):
         return None
-    line = node.start_mark.line + 1
+    line = line_of(node)
     if not isinstance(node, yaml.SequenceNode) or not node.value:
-        raise _error(
-            line, f"a list of URLs in {field}", "no list" if not isinstance(node, yaml.SequenceNode) else "none"
-        )
+        raise _error(line, f"a list of URLs in {field}", "none" if isinstance(node, yaml.SequenceNode) else "no list")
     items = [_item(item, field) for item in node.value]
     if not node.flow_style and len({item.start_mark.line for item in node.value}) < len(items):
         raise _error(line, f"each URL of {field} on a line of its own", "two on one line")
@@ -305,7 +289,7 @@ def _url_list(root: yaml.Node, field: str) -> UrlList | None:
 
 
 def _item(node: yaml.Node, field: str) -> Item:
-    line = node.start_mark.line + 1
+    line = line_of(node)
     if not isinstance(node, yaml.ScalarNode) or node.start_mark.line != node.end_mark.line or node.style in ("|", ">"):
         raise _error(line, f"a URL on one line in {field}", "something else")
     urls = tuple(url.strip() for url in node.value.split(","))

@@ -14,6 +14,8 @@ from requorum.etcd.config.command import Slot
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.traced import Char, Span, Traced
 from requorum.parsing import bounded_yaml
+from requorum.parsing.words import newline_of
+from requorum.parsing.yaml_nodes import named_values
 
 _PROPERTIES = re.compile(r"(?:[&!]\S*\s*)*")
 """The anchor and the tag in front of a value."""
@@ -34,7 +36,7 @@ class _Loader(yaml.SafeLoader):
 
     def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
         node = super().compose_mapping_node(anchor)
-        keys = [key.value for key, _ in node.value if isinstance(key, yaml.ScalarNode) and key.value != "<<"]
+        keys = [key for key, _ in named_values(node) if key != "<<"]
         if len(set(keys)) < len(keys):  # PyYAML accepts this, but Compose does not.
             raise yaml.MarkedYAMLError(problem="a mapping that repeats a key", problem_mark=node.start_mark)
         return node
@@ -101,10 +103,7 @@ class Document:
 def parse(path: str, text: str) -> Document:
     """Parse a Compose file. Raises ConfigError."""
     try:
-        limit = bounded_yaml.MAX_ALIASED_IN_CONFIG
-        return Document(
-            path, text, bounded_yaml.compose(bounded_yaml.without_tabs(text), loader=_Loader, max_aliased=limit)
-        )
+        return Document(path, text, bounded_yaml.compose_config(text, _Loader))
     except bounded_yaml.NO_YAML as error:
         line, found = bounded_yaml.locate_error(text, error)
         raise ConfigError(f"{path}, line {line}: expected one document of valid YAML, found {found}.") from None
@@ -112,8 +111,7 @@ def parse(path: str, text: str) -> Document:
 
 def entries(node: yaml.Node | None) -> dict[str, yaml.Node]:
     """Return the entries of a mapping, including those merged in with `<<`; none for any other node."""
-    pairs = node.value if isinstance(node, yaml.MappingNode) else []
-    own = {key.value: value for key, value in pairs if isinstance(key, yaml.ScalarNode)}
+    own = dict(named_values(node))
     return {key: value for one in reversed(items(own.pop("<<", None))) for key, value in entries(one).items()} | own
 
 
@@ -127,8 +125,3 @@ def items(node: yaml.Node | None) -> list[yaml.Node]:
 def is_null(node: yaml.Node) -> bool:
     """Return whether a node has no value, or removes that of an earlier file."""
     return node.tag.endswith(":null") or node.tag == "!reset"
-
-
-def newline_of(text: str) -> str:
-    """Return the line ending that a file uses."""
-    return "\r\n" if "\r\n" in text else "\n"

@@ -15,11 +15,12 @@ import yaml
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Files, Slot, Value
 from requorum.etcd.config.compose import document
-from requorum.etcd.config.compose.document import Document, entries, is_null, items, newline_of
+from requorum.etcd.config.compose.document import Document, entries, is_null, items
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.compose.syntax import Variables, split_command
 from requorum.etcd.config.model import ConfigError, MissingFileError
 from requorum.etcd.config.traced import Span, Traced, plain
+from requorum.parsing.words import newline_of
 
 _START_KEYS = ("entrypoint", "command", "environment", "env_file")
 _ENTRY = '{variable}: "{value}"'
