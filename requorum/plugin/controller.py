@@ -29,7 +29,6 @@ from requorum.plugin.early_changes import EarlyChange, EarlyChangeError
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
-from requorum.plugin.output.brief_steps import BriefFollower
 from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
 from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flowed, labelled, sentence, unique
@@ -37,9 +36,8 @@ from requorum.plugin.output.pytest_output import quieten_pytest, take_failures
 from requorum.plugin.output.readiness import ASSUMPTION
 from requorum.plugin.output.screen import Screen, Write
 from requorum.plugin.output.survey import describe_survey, reporting_progress
-from requorum.plugin.output.terminal import Follower, display_name
-from requorum.plugin.plans.approval import Approval
-from requorum.plugin.plans.writer import PlanWriter
+from requorum.plugin.output.terminal import BriefFollower, Follower, display_name
+from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block

@@ -19,10 +19,8 @@ from requorum.facts.machine.advisor import ProgramAdvice
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem
-from requorum.runtimes import transient_force
 from requorum.runtimes.base import (
     check_force_not_set,
-    check_no_conflicts,
     check_unit_loaded,
     config_not_read,
     kill_if_hung,
@@ -30,7 +28,7 @@ from requorum.runtimes.base import (
 )
 from requorum.runtimes.engines import DisablePodmanRestarts, DisableRestarts
 from requorum.runtimes.image_tools import ExtractTools
-from requorum.runtimes.units import UnitRuntime
+from requorum.runtimes.units import UnitRuntime, check_forceable
 
 ARMED = "/run/requorum-force"
 """A container with `--force-new-cluster` may start only while this file exists. A reboot removes it."""
@@ -99,7 +97,7 @@ class Container(UnitRuntime):
         etcd.conf survives a reboot, so a drop-in lets the unit start only while `ARMED` exists.
         """
         if not _is_forced_by_conf(facts):
-            return transient_force.force(facts, leads_joins=leads_joins)
+            return super().force(facts, leads_joins=leads_joins)
         path = facts.unit.runtime.guard
         return [
             WriteFile(
@@ -111,7 +109,7 @@ class Container(UnitRuntime):
         ]
 
     def unforce(self, facts: HostFacts) -> list[Change]:
-        path, transient = facts.unit.runtime.guard, [] if _is_forced_by_conf(facts) else transient_force.unforce(facts)
+        path, transient = facts.unit.runtime.guard, [] if _is_forced_by_conf(facts) else super().unforce(facts)
         if transient and not facts.conf.forced and path not in facts.unit.drop_ins:
             return transient
         return [
@@ -137,7 +135,7 @@ class Container(UnitRuntime):
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         problems = check_unit_loaded(facts) + self.restart_obstacles(facts)
         if facts.conf.launch is not None:
-            return [*problems, *transient_force.check_forceable(facts), *self.config_problems(facts)]
+            return [*problems, *check_forceable(facts), *self.config_problems(facts)]
         if facts.conf.path not in facts.unit.exec_start and not facts.unit.masked:
             problems.append(config_not_read(facts))
         return [*problems, *check_force_not_set(facts), *self.config_problems(facts)]
@@ -157,7 +155,7 @@ class Container(UnitRuntime):
         ]
 
     def config_problems(self, facts: HostFacts) -> list[Problem]:
-        return check_no_conflicts(facts) + [
+        return super().config_problems(facts) + [
             Problem(
                 "config-quoted-value",
                 facts.name,

@@ -14,10 +14,9 @@ from requorum.facts.machine.advisor import ProgramAdvice
 from requorum.facts.machine.process import Process
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
-from requorum.runtimes import transient_force
-from requorum.runtimes.base import check_no_conflicts, check_unit_loaded, config_not_read
+from requorum.runtimes.base import check_unit_loaded, config_not_read
 from requorum.runtimes.static_pod.problems import manifest_missing
-from requorum.runtimes.units import UnitRuntime
+from requorum.runtimes.units import UnitRuntime, check_forceable
 
 _CONTAINER_COMMAND = re.compile(r"(^|[\s/'\"])(runc|crun|rkt)\s")
 _CONTAINER_SCOPE = re.compile(r"(docker|runc|libpod|crio|cri-containerd)-.*\.scope")
@@ -37,15 +36,6 @@ class Systemd(UnitRuntime):
         launch = facts.conf.launch
         poll = launch is not None and not launch.service_type.startswith("notify")
         return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=poll)]
-
-    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
-        return transient_force.force(facts, leads_joins=leads_joins)
-
-    def unforce(self, facts: HostFacts) -> list[Change]:
-        return transient_force.unforce(facts)
-
-    def force_path(self, facts: HostFacts) -> str:
-        return facts.unit.runtime.force
 
     def extract_tools(self, facts: HostFacts) -> Change | None:
         return None
@@ -97,10 +87,7 @@ class Systemd(UnitRuntime):
         problems = [*check_unit_loaded(facts), *_check_not_containerized(facts)]
         if facts.conf.launch is None and facts.conf.path not in unit.environment_files and not unit.masked:
             problems.append(config_not_read(facts))
-        return [*problems, *transient_force.check_forceable(facts), *self.config_problems(facts)]
-
-    def config_problems(self, facts: HostFacts) -> list[Problem]:
-        return check_no_conflicts(facts)
+        return [*problems, *check_forceable(facts), *self.config_problems(facts)]
 
 
 def _check_not_containerized(facts: HostFacts) -> list[Problem]:

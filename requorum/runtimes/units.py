@@ -2,21 +2,44 @@
 
 Their fence is a drop-in with an assertion that always fails. It is not a mask, because systemd cannot mask a unit
 whose file is in /etc, and because Requorum could not tell its own mask from an operator's.
+
+They enable `--force-new-cluster` with files under /run alone. After a reboot, the fence applies again.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from requorum.changes import Change
-from requorum.changes.files import RemoveFile, WriteFile
+from requorum.changes.files import AssembleFile, RemoveFile, WriteFile
 from requorum.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
+from requorum.diagnosis.preflight.capacity import has_large_database
+from requorum.etcd.config.model import ConfigError
+from requorum.etcd.config.unit import UnitSource
+from requorum.etcd.config.unit_force import (
+    DEFAULT_ELECTION,
+    ENVIRONMENT,
+    FAST_ELECTION,
+    Overlay,
+    last_drop_in,
+    overlay_for,
+    plain_overlay,
+)
+from requorum.facts.deployment.offline import advise_salvage
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import Process
 from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.problems import Problem
-from requorum.runtimes.base import START_BY_RECOVERY, Runtime, kill_if_hung
+from requorum.runtimes.base import START_BY_RECOVERY, Runtime, check_no_conflicts, kill_if_hung
 
 _CANNOT_BE_DISABLED = ("static", "generated")
 """Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""
+_DROP_IN = (
+    "# Requorum forces a new cluster at the next start of etcd, and takes this away again.\n"
+    "# Its fence does not hold meanwhile.\n"
+    f"[Unit]\nAssertPathExists=\n[Service]\nEnvironmentFile=-{ENVIRONMENT}\n"
+)
+"""Compared with the file on the host, which an earlier release may have written: do not reword it."""
 
 
 class UnitRuntime(Runtime):
@@ -56,6 +79,48 @@ class UnitRuntime(Runtime):
     def unfence(self, facts: HostFacts) -> list[Change]:
         path = facts.unit.runtime.fence
         return [RemoveFile(facts.name, path), ReloadUnits(facts.name, path, present=False)]
+
+    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
+        """Write the files. The facts report a force if the first drop-in exists, so the second never exists without it."""
+        host, conf, runtime, overlay = (
+            facts.name,
+            facts.conf,
+            facts.unit.runtime,
+            _overlay(facts, leads_joins=leads_joins),
+        )
+        texts = {**conf.texts, **(conf.source.generated if isinstance(conf.source, UnitSource) else {})}
+        readers = {"reader": facts.unit.user, "reader_of": conf.data_dir}
+        changes: list[Change] = [
+            *(
+                AssembleFile.of(host, path, parts, texts, like=original, **readers)
+                for path, (original, parts) in overlay.copies.items()
+            ),
+            WriteFile(host, ENVIRONMENT, overlay.environment, is_generated=True),
+            WriteFile(host, runtime.force, _DROP_IN, is_generated=True),
+        ]
+        if not overlay.drop_in:
+            return [*changes, ReloadUnits(host, runtime.force, present=True)]
+        last = last_drop_in(runtime.unit)
+        return [
+            *changes,
+            AssembleFile.of(host, last, overlay.drop_in, texts, like=runtime.force),
+            ReloadUnits(host, last, present=True),
+            ReloadUnits(host, runtime.force, present=True),
+        ]
+
+    def unforce(self, facts: HostFacts) -> list[Change]:
+        drop_ins, others = _files(facts)
+        return [
+            *(RemoveFile(facts.name, path) for path in drop_ins),
+            *(ReloadUnits(facts.name, path, present=False) for path in drop_ins),
+            *(RemoveFile(facts.name, path) for path in others),
+        ]
+
+    def force_path(self, facts: HostFacts) -> str:
+        return facts.unit.runtime.force
+
+    def config_problems(self, facts: HostFacts) -> list[Problem]:
+        return check_no_conflicts(facts)
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:
         unit, short = facts.unit, facts.unit.runtime.short
@@ -111,3 +176,49 @@ def _stop_command(stray: Process) -> str:
     if stray.unit.endswith(".service") and "etcd" in stray.unit:
         return f"{{ systemctl disable --now {stray.unit} || systemctl stop {stray.unit}; }}"
     return f"kill {stray.pid} && tail --pid={stray.pid} -f /dev/null"
+
+
+def check_forceable(facts: HostFacts) -> list[Problem]:
+    """Return a problem if no files under /run would make this etcd start with `--force-new-cluster`."""
+    try:
+        _overlay(facts)
+    except ConfigError as error:
+        remedy = f"Follow etcd's own disaster recovery guide.\n{advise_salvage(facts.conf.data_dir)}"
+        return [Problem("runtime-unsupported", facts.name, str(error), remedy)]
+    return []
+
+
+def _overlay(facts: HostFacts, *, leads_joins: bool = False) -> Overlay:
+    source, timers = facts.conf.source, _timers(facts, leads_joins=leads_joins)
+    return overlay_for(source, facts.conf.texts, timers) if isinstance(source, UnitSource) else plain_overlay(timers)
+
+
+def _timers(facts: HostFacts, *, leads_joins: bool) -> Mapping[str, str]:
+    """Return the timers that shorten the forced start's election; empty to keep the configured ones.
+
+    They stay if a flag sets one, because etcd 3.4 refuses a flag with its variable. A leader steps down if its followers
+    are silent for an election timeout, so a process that leads the joins gets nothing shorter than etcd's defaults. It may
+    also become a follower, so its timeout has to span two of the configured heartbeats. With a large database it keeps
+    the configured timers: the joins then take long and load the disks, and a second hardly matters.
+    """
+    if any(facts.has_flag(flag) for flag in FAST_ELECTION):
+        return {}
+    if not leads_joins:
+        return FAST_ELECTION
+    configured = [facts.conf.get(name) or default for name, default in DEFAULT_ELECTION.items()]
+    if has_large_database(facts) or not all(value.isdecimal() for value in configured):
+        return {}
+    heartbeat, election = map(int, configured)
+    return DEFAULT_ELECTION if 2 * heartbeat <= int(DEFAULT_ELECTION["election-timeout"]) < election else {}
+
+
+def _files(facts: HostFacts) -> tuple[list[str], list[str]]:
+    """Return the drop-ins, in the order in which to remove them, and the other files."""
+    runtime = facts.unit.runtime
+    last = last_drop_in(runtime.unit)
+    try:
+        overlay = _overlay(facts)
+    except ConfigError:  # the operator has changed the unit since
+        return [last, runtime.force], [ENVIRONMENT]
+    has_last = bool(overlay.drop_in) or last in facts.unit.drop_ins
+    return [*([last] if has_last else []), runtime.force], [ENVIRONMENT, *overlay.copies]

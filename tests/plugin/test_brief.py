@@ -122,7 +122,7 @@ def test_a_bug_keeps_its_traceback(project: Project) -> None:
 
 
 def test_a_long_wait_is_announced(project: Project) -> None:
-    shorten = "from requorum.plugin.output import brief_steps\nbrief_steps.LONG_WAIT_SECONDS = 0.2"
+    shorten = "from requorum.plugin.output import terminal\nterminal.LONG_WAIT_SECONDS = 0.2"
     edit(project, "conftest.py", "PENDING = {}", f"PENDING = {{}}\n{shorten}")
     started = project.start("--confirm=small", at_30_a="wait")
     started.until(lambda: "waiting   30  a: `touch /30`" in started.output, "the waiting line")

@@ -1,9 +1,13 @@
-"""`--plan-file`: let a recovery start only if it is the approved one, and resume only under the plan that it began with."""
+"""Write plan.json at the end of `--plan`, and enforce it with `--plan-file`.
+
+A recovery starts only if it is the approved one, and resumes only under the plan that it began with.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal, NoReturn
@@ -20,9 +24,9 @@ from requorum.audit.text import plural
 from requorum.engine.run import Run
 from requorum.inventory import Inventory
 from requorum.plugin import options
-from requorum.plugin.output.confirm import NotConfirmedError
+from requorum.plugin.output.confirm import NotConfirmedError, plan_summary
 from requorum.plugin.output.layout import labelled
-from requorum.plugin.output.screen import Write
+from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.plans import differences as plan_differences
 from requorum.plugin.plans.basis import basis_of, placeholders_of, simulated_changes
 from requorum.plugin.plans.simulation import SimulationError, simulate
@@ -190,3 +194,42 @@ class Approval:
                 if earlier and run.recovery in dict(earlier.plan.placeholders):
                     applied |= {index for index, row in enumerate(earlier.rows) if row.is_applied}
         return tuple(sorted(applied))
+
+
+class PlanWriter:
+    """Create it before the steps, which change the simulated hosts. That raises RemoteError if a host cannot be read."""
+
+    def __init__(self, config: pytest.Config, run: Run, sites: SiteCollection | None) -> None:
+        self._config, self._run = config, run
+        self._basis, self._summary = basis_of(run, sites), plan_summary(run).splitlines()
+        self._in_force = plan_in_force(run)
+
+    def write(self, *, has_passed: bool) -> list[str]:
+        """Write the file and journal its hash. Return the lines for the last block: how to run it, or why there is none."""
+        if obstacle := self._obstacle(has_passed=has_passed):
+            return [labelled("plan", f"No {plan_file.NAME} was written: {obstacle}")]
+        run, path = self._run, self._run.folder / plan_file.NAME
+        try:
+            changes = simulated_changes((entry.record for entry in run.journal.entries()), placeholders_of(run))
+            plan = Plan(run.inventory.cluster, run.name, run.operator, __version__, self._summary, self._basis, changes)
+            content = plan.as_bytes()
+            digest = hashlib.sha256(content).hexdigest()
+            path.write_bytes(content)
+            run.journal.add(PlanRecorded("written", digest, run.name, run.operator))
+        except (OSError, JournalError) as error:
+            with suppress(OSError):
+                path.unlink()
+            return [labelled("plan", f"No {plan_file.NAME} was written: {error}")]
+        command = f"{invocation.command('recovery')} --plan-file {shlex.quote(str(path))}"
+        if is_brief(self._config):
+            return [labelled("plan", f"SHA-256 {digest}. Once it is approved, run:", f"  {command}")]
+        return [labelled("plan", f"  {path}", f"SHA-256 {digest}", "Once it is approved, run:", f"  {command}")]
+
+    def _obstacle(self, *, has_passed: bool) -> str:
+        if not has_passed:
+            return "only a plan that ran to its end can be approved."
+        if part := options.selection_of(self._config):
+            return f"{part} selects only part of the runbook."
+        if self._in_force:
+            return f"recovery {self._run.recovery} runs under the plan {self._in_force[:12]}. Resume it with that file."
+        return ""

@@ -1,4 +1,4 @@
-"""Changes to OpenShift's etcd pod: move or edit its manifest, and wait for the node service to react."""
+"""Changes to OpenShift's etcd pod: move or edit its manifest, and wait for the node service. kubeadm's pod shares the moves."""
 
 from __future__ import annotations
 
@@ -8,16 +8,15 @@ from typing import ClassVar
 from requorum.changes.base import Change, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
-from requorum.changes.service import CLOSE_STALLED, SERVES, Start
+from requorum.changes.service import CLOSE_STALLED, SERVES, Start, started
 from requorum.changes.start_log import WATCH_LOG
 from requorum.facts.client_host import Facts
 from requorum.facts.containers import manifest
 from requorum.facts.containers.manifest import SAVED_MANIFEST
-from requorum.facts.containers.pod_profile import OPENSHIFT
+from requorum.facts.containers.pod_profile import OPENSHIFT, PodProfile
 from requorum.facts.deployment.runtime import FORCE_SHELL, MANIFEST, PARKED
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
-from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 EXIT_SECONDS = 120
 """The deadline for a pod to exit. The node service scans its directory every 20 s and gives a container 30 s."""
@@ -42,6 +41,44 @@ ready yet", Kubernetes issue 59275), and without a quorum no API server starts. 
 
 SETTLE_SECONDS = 5
 """How long etcd must stay gone after a signal or a crash. A container that the node service restarts is back within 2 s."""
+
+
+def define_move(profile: PodProfile) -> str:
+    """Return the shell function `move_manifest DESTINATION`."""
+    home, parked, aside = profile.places
+    return f"""
+move_manifest() {{  # renames the manifest to $1 from wherever it is, and never overwrites another
+  local from
+  for from in {home} {parked} {aside}; do
+    [ "$from" != "$1" ] && [ -f "$from" ] || continue
+    [ "$from" != {aside} ] || [ ! -f "$1" ] || continue  # an old copy left by an operator
+    [ ! -e "$1" ] || {{
+      echo "There are two etcd manifests: $from and $1. Compare them and remove one." >&2; return 1; }}
+    mkdir -p "$(dirname "$1")" && [ "$(stat -c %d "$from")" = "$(stat -c %d "$(dirname "$1")")" ] || {{
+      echo "Cannot move $from atomically: $(dirname "$1") must be on the same file system." >&2; return 1; }}
+    mv -T "$from" "$1" && sync "$(dirname "$1")" "$(dirname "$from")" || return 1
+    [ "$from" = {home} ] || rmdir "$(dirname "$from")" 2>/dev/null
+    return 0
+  done
+  [ -f "$1" ] || {{ echo "There is no etcd manifest at {home} or $1." >&2; return 1; }}
+}}
+"""
+
+
+def after_move_out(facts: HostFacts, to: str) -> HostFacts:
+    """Return a host's simulated facts once its manifest is at `to` and etcd has exited."""
+    runtime = replace(facts.unit.runtime, manifest=to)
+    parked = replace(facts.unit, active="inactive", sub="manifest moved out", file_state="disabled", runtime=runtime)
+    return replace(facts, unit=parked, processes=())
+
+
+def after_move_back(facts: HostFacts, *, serves: bool) -> HostFacts:
+    """Return a host's simulated facts once its manifest is in the manifest directory, and etcd serves if `serves`."""
+    runtime = replace(facts.unit.runtime, manifest=facts.unit.runtime.profile.manifest)
+    state = "enabled" if runtime.node_at_boot else "disabled"
+    moved = replace(facts, unit=replace(facts.unit, file_state=state, runtime=runtime))
+    return started(moved) if serves else moved
+
 
 _MOVE = define_move(OPENSHIFT)
 

@@ -22,7 +22,7 @@ from requorum.facts.deployment.runtime import FORCE_SHELL, PROXIES
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.shell import NAMES
-from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
+from requorum.runtimes.static_pod.changes import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20
 """How long etcd may take to exit before it is killed, as for a service."""
