@@ -20,13 +20,10 @@ _FUNCTIONS = re.compile(r"\A(?:\s*#.*\n|\s*\w+\(\) \{(?: .*)?\n(?:.*\n)*?\}\n)+"
 """Leading comments and shell functions. A function ends with a brace on a line of its own."""
 
 
-def _code_point(match: re.Match[str]) -> str:
-    return f"⟨U+{ord(match.group()):04X}⟩"
-
-
 def visible(text: str) -> str:
     """Remove ANSI colours and credentials in URLs, and spell out other invisible characters, except newlines and tabs."""
-    return _INVISIBLE.sub(_code_point, _COLOUR.sub("", without_credentials(text)).replace("\r\n", "\n"))
+    plain = _COLOUR.sub("", without_credentials(text)).replace("\r\n", "\n")
+    return _INVISIBLE.sub(lambda found: f"⟨U+{ord(found[0]):04X}⟩", plain)
 
 
 def shorten(text: str, limit: int = DISPLAY_LIMIT) -> tuple[str, int, str]:

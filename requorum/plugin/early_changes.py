@@ -35,16 +35,13 @@ from requorum.plugin.output.screen import Write
 from requorum.problems import Problem
 from requorum.procedures import inspection
 from requorum.procedures.registry import means_of
+from requorum.remote.errors import AdvisedError
 
 EarlyChange = Callable[[Run, pytest.Config, Write], None]
 
 
-class EarlyChangeError(Exception):
+class EarlyChangeError(AdvisedError):
     """The change has failed on some host."""
-
-    def __init__(self, text: str, advice: str) -> None:
-        super().__init__(text)
-        self.advice = advice
 
 
 def _confirm_and_lock(run: Run, config: pytest.Config, write: Write, describe: Callable[[Run], str]) -> None:

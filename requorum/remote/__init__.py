@@ -15,13 +15,12 @@ from requorum.remote.errors import (
 from requorum.remote.local import LocalRunner
 from requorum.remote.recording import filtered, harmless
 from requorum.remote.redact import redact
-from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_file
+from requorum.remote.result import CommandEnded, Output, Result
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL, LocalDiskFullError, temp_directory
-from requorum.remote.testinfra import Backend, testinfra_host
+from requorum.remote.testinfra import testinfra_host
 
 __all__ = [
     "CONTROL_NODE_LABEL",
-    "Backend",
     "ChangedHostKeyError",
     "CommandEnded",
     "ConnectionLostError",
@@ -29,7 +28,6 @@ __all__ = [
     "LocalDiskFullError",
     "LocalRunner",
     "LoginRefusedError",
-    "OnCommand",
     "Output",
     "Remote",
     "RemoteError",
@@ -38,7 +36,6 @@ __all__ = [
     "UnexpectedOutputError",
     "UnknownHostKeyError",
     "UnreachableError",
-    "as_file",
     "filtered",
     "harmless",
     "redact",

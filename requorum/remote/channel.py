@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import BinaryIO, Protocol
 
+from requorum.remote.errors import AdvisedError
+
 CHUNK = 256 * 1024
 NOISE_BYTES = 64 * 1024
 
@@ -25,12 +27,8 @@ class SessionLostError(Exception):
         self.timed_out, self.sent = timed_out, sent
 
 
-class SessionRefusedError(Exception):
+class SessionRefusedError(AdvisedError):
     """The host refused to start the command."""
-
-    def __init__(self, found: str, advice: str) -> None:
-        super().__init__(found)
-        self.advice = advice
 
 
 class Sink(Protocol):

@@ -6,8 +6,8 @@ import os
 import re
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
@@ -58,15 +58,15 @@ _PASSWORD_NEEDED = re.compile(r"(password|authentication) is required")  # the w
 class _Call:
     """One command to run. `script` is sent to the host, and `shown` is what the journal records."""
 
-    shown: Sequence[str]
+    shown: str
     script: str
-    mark: str
     seconds: float
     stdin: bytes | None = None
     change: bool = False
     file: BinaryIO | None = None
     size: int = 0
     """How many bytes it is expected to send or receive."""
+    mark: str = field(default_factory=wire.new_mark)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +172,10 @@ class Remote:
         errors = as_text(err.noise.replace(wire.sudo_prompt(mark), b"") + stderr.data)
         self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
         if not has_line:
-            raise lock_failed_error(self.name, errors.strip())
+            found = errors.strip()
+            check = f"Check that root can create and write to {wire.LOCK}, then repeat the command."
+            advice = check if found else "Repeat the command."
+            raise RemoteError(self.name, expected="to take the host lock", found=found or "no reply", advice=advice)
         previous, self._holder = self._holder, channel
         if previous is not None:
             previous.close()
@@ -231,7 +234,7 @@ class Remote:
         """
         recorded = harmless(script) if clients_data else script
         size = os.fstat(file.fileno()).st_size if file else 0
-        call = _Call((recorded,), script, wire.new_mark(), seconds, stdin, change, file, size)
+        call = _Call(recorded, script, seconds, stdin, change, file, size)
         stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
 
         def shown() -> tuple[str, str]:
@@ -266,13 +269,13 @@ class Remote:
         private = VARIABLE if self.etcd_login.password else ""
         script = wire.batch(tuple(jobs.values()), mark=mark, seconds=seconds, private=private)
         # The batch outlives each of its commands, which may take two seconds to be killed.
-        call = _Call(tuple(commands.values()), script, mark, seconds + 4)
+        call = _Call(next(iter(commands.values()), ""), script, seconds + 4, mark=mark)
         stdout = CappedBuffer(2 * OUTPUT_BYTES)
         began = time.monotonic()
         try:
             ended = self._execute(call, lambda: (stdout.emptied(), CappedBuffer(SHOWN_BYTES)))
         except BaseException as error:
-            for command in call.shown:
+            for command in commands.values():
                 self._report(command, None, time.monotonic() - began, "", str(error) or type(error).__name__)
             raise
         results = wire.frames(stdout.data, tuple(jobs), mark=mark, seconds=seconds)
@@ -305,14 +308,10 @@ class Remote:
                 digest = Digest(file.write)
                 return digest
 
-            self._stream(
-                script,
-                open_sink,
-                seconds,
-                size,
-                lambda: f"{digest.size} bytes, SHA-256 {digest.sha256}, to {to}",
-                stdin,
-            )
+            def summary() -> str:
+                return f"{digest.size} bytes, SHA-256 {digest.sha256}, to {to}"
+
+            self._stream(_Call(harmless(script), script, seconds, stdin, size=size), open_sink, summary)
         return digest.sha256
 
     def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
@@ -321,20 +320,10 @@ class Remote:
         `open_sink` is called for each attempt. Raises the errors of `run` and of the sink, or RemoteError for a non-zero
         exit code.
         """
-        self._stream(script, open_sink, seconds, size, lambda: f"to {to}")
+        self._stream(_Call(harmless(script), script, seconds, size=size), open_sink, lambda: f"to {to}")
 
-    def _stream(
-        self,
-        script: str,
-        open_sink: Callable[[], Sink],
-        seconds: float,
-        size: int,
-        summary: Callable[[], str],
-        stdin: bytes | None = None,
-    ) -> None:
-        call = _Call(
-            (harmless(script),), script, wire.new_mark(), seconds, stdin, size=size
-        )  # the content is not shown
+    def _stream(self, call: _Call, open_sink: Callable[[], Sink], summary: Callable[[], str]) -> None:
+        """Run the call. The journal gets the summary instead of the content."""
         stderr = CappedBuffer(OUTPUT_BYTES)
         ended = self._execute_and_report(
             call, lambda: (open_sink(), stderr.emptied()), lambda: (f"[{summary()}]", as_text(stderr.data))
@@ -342,7 +331,7 @@ class Remote:
         if ended.exit != 0:
             raise RemoteError(
                 self.name,
-                expected=f"exit code 0 from `{recorded_command(script)}`",
+                expected=f"exit code 0 from `{recorded_command(call.script)}`",
                 found=f"exit code {ended.exit}: {recorded_errors(as_text(stderr.data)).strip() or 'no error output'}",
                 advice="No local copy was saved. Run the command on the host to see the details.",
             )
@@ -372,14 +361,14 @@ class Remote:
         except BaseException as error:  # including an interrupt, since the command may still be running
             out, err = shown()
             reason = str(error) or type(error).__name__
-            self._report(call.shown[0], None, time.monotonic() - began, out, f"{err}\n{reason}".lstrip(), call.change)
+            self._report(call.shown, None, time.monotonic() - began, out, f"{err}\n{reason}".lstrip(), call.change)
             raise
-        self._report(call.shown[0], ended.exit, ended.seconds, *shown(), call.change)
+        self._report(call.shown, ended.exit, ended.seconds, *shown(), call.change)
         if ended.exit in (124, 137) and ended.seconds >= call.seconds:
             goal = "to end or make progress" if is_watched(call.script) else "to end"
             raise DeadlineError(
                 self.name,
-                expected=f"`{recorded_command(call.shown[0])}` {goal} within {call.seconds:g} s",
+                expected=f"`{recorded_command(call.shown)}` {goal} within {call.seconds:g} s",
                 found="it timed out, and the host killed it and its children",
                 advice="It may be partly applied. Check what it changed."
                 if call.change
@@ -434,7 +423,7 @@ class Remote:
                 if error.sent and (not may_retry or call.change or error.timed_out):
                     raise ConnectionLostError(
                         self.name,
-                        expected=f"the result of `{recorded_command(call.shown[0])}`",
+                        expected=f"the result of `{recorded_command(call.shown)}`",
                         found=f"{error}: the command may or may not have run",
                         advice="Repeat the command. Every step inspects the host before it acts.",
                     ) from None
@@ -499,23 +488,9 @@ class Remote:
         with sudo, self._sessions:
             try:
                 channel = connection.open_session(self._connect_seconds)
-            except SessionLostError:
-                self._drop(connection)
-                raise
-            except SessionRefusedError as error:
-                raise not_started(self.name, str(error), error.advice) from None
-            began = time.monotonic()
-            try:
-                dialog = sudo.dialog(call.mark, out, err)
+                began, dialog = time.monotonic(), sudo.dialog(call.mark, out, err)
                 exit_code = execute(
-                    channel,
-                    command,
-                    stdin,
-                    stdout=out,
-                    stderr=err,
-                    seconds=wait,
-                    dialog=dialog,
-                    file=call.file,
+                    channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog, file=call.file
                 )
             except SessionRefusedError as error:
                 raise not_started(self.name, str(error), error.advice) from None
@@ -552,14 +527,6 @@ def lock_lost_error(host: str, found: str) -> RemoteError:
         found = "no lock since the host rebooted; another run may have finished the recovery in the meantime"
         advice = "Repeat the command. Requorum inspects the hosts again."
     return RemoteError(host, expected="this run to hold the host lock", found=found, advice=advice)
-
-
-def lock_failed_error(host: str, errors: str) -> RemoteError:
-    """Return the error for a claim of the host lock that ended without a reply."""
-    advice = f"Check that root can create and write to {wire.LOCK}, then repeat the command."
-    if not errors:
-        errors, advice = "no reply", "Repeat the command."
-    return RemoteError(host, expected="to take the host lock", found=errors, advice=advice)
 
 
 def busy_error(host: str) -> RemoteError:

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, as_completed, wait
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import BinaryIO, TypeVar
@@ -149,7 +149,7 @@ def _dial(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket.socket
     return sock
 
 
-def _run_proxy(endpoint: Endpoint, command: str) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+def _run_proxy(command: str) -> tuple[socket.socket, subprocess.Popen[bytes]]:
     ours, theirs = socket.socketpair()
     with theirs:
         # A new session, so that Ctrl-C does not cut the connection during an orderly shutdown.
@@ -178,7 +178,10 @@ def _handshake(endpoint: Endpoint, transport: paramiko.Transport, seconds: float
         transport.start_client(timeout=seconds)
     except (paramiko.SSHException, EOFError, OSError) as error:
         reason = str(error) or type(error).__name__
-        raise (_proxy_ended(endpoint, reason) if by_proxy else _closed_early(endpoint, reason)) from None
+        if by_proxy:  # this does not show whether the host is up
+            advice = "Check that the host is up. Run the ProxyCommand from ssh_config manually to see whether it works."
+            raise _unreachable(endpoint, f"no SSH handshake, the ProxyCommand ended: {reason}", advice) from None
+        raise _closed_early(endpoint, reason) from None
     try:
         key = transport.get_remote_server_key()
     except paramiko.SSHException:
@@ -187,12 +190,6 @@ def _handshake(endpoint: Endpoint, transport: paramiko.Transport, seconds: float
         )
         raise _unreachable(endpoint, f"no SSH handshake in {seconds:.0f} s", advice) from None
     verify(endpoint, key, known)
-
-
-def _proxy_ended(endpoint: Endpoint, reason: str) -> UnreachableError:
-    """Return the error for a ProxyCommand that ended. It does not show whether the host is up."""
-    advice = "Check that the host is up. Run the ProxyCommand from ssh_config manually to see whether it works."
-    return _unreachable(endpoint, f"no SSH handshake, the ProxyCommand ended: {reason}", advice)
 
 
 def _closed_early(endpoint: Endpoint, reason: str) -> LoginRefusedError:
@@ -226,7 +223,7 @@ def _reach(
             found = f"the jump host cannot reach {endpoint.address} port {endpoint.port}: {error}"
             raise _unreachable(endpoint, found, "Check from the jump host whether the host is up.") from None
     elif endpoint.proxy_command:
-        sock, proxy = _run_proxy(endpoint, endpoint.proxy_command)
+        sock, proxy = _run_proxy(endpoint.proxy_command)
     else:
         sock = _dial(endpoint, seconds, waiting)
     transport = paramiko.Transport(sock)
@@ -285,15 +282,6 @@ def _at_jump_host(error: Failure, jump: Endpoint, endpoint: Endpoint) -> Failure
     return type(error)(endpoint.host, expected=error.expected, found=found, advice=error.advice, jump=True)
 
 
-@contextmanager
-def _blaming_jump_host(jump: Endpoint, endpoint: Endpoint) -> Iterator[None]:
-    """Attribute an error to the jump host at which it occurred, not to the host behind it."""
-    try:
-        yield
-    except RemoteError as error:
-        raise _at_jump_host(error, jump, endpoint) from None
-
-
 def connect(
     endpoint: Endpoint,
     seconds: float,
@@ -314,8 +302,11 @@ def connect(
         for jump in endpoint.jumps:
             queue = _jump_queues.setdefault((jump.address, jump.port), JumpQueue())
             slot = shared_slot(f"{jump.address} {jump.port}", seconds)
-            with _blaming_jump_host(jump, endpoint), queue.turn(seconds), slot:
-                through = _open_one(jump, through, seconds, LOGIN_SECONDS, on_locked, waiting)
+            try:
+                with queue.turn(seconds), slot:
+                    through = _open_one(jump, through, seconds, LOGIN_SECONDS, on_locked, waiting)
+            except RemoteError as error:  # the fault is the jump host's, not that of the host behind it
+                raise _at_jump_host(error, jump, endpoint) from None
         # Which gateway a ProxyCommand uses is unknown, so all count as one.
         with shared_slot("ProxyCommand", seconds) if endpoint.proxy_command else nullcontext():
             return _open_one(endpoint, through, seconds, login_seconds, on_locked, waiting)

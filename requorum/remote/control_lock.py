@@ -14,13 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from requorum.remote.errors import AdvisedError
 
-class LockedError(Exception):
-    """Another run is in progress, or the lock cannot be taken. `advice` says what to do."""
 
-    def __init__(self, reason: str, advice: str) -> None:
-        super().__init__(reason)
-        self.advice = advice
+class LockedError(AdvisedError):
+    """Another run is in progress, or the lock cannot be taken."""
 
 
 @dataclass(frozen=True)
@@ -47,15 +45,13 @@ class Lock:
         self.path.parent.mkdir(parents=True, exist_ok=True)
         file = self.path.open("a+", encoding="utf-8")
         deadline = time.monotonic() + seconds
-        while not _try_lock(file, fcntl.LOCK_EX):
+        while not try_lock(file, fcntl.LOCK_EX):
             file.seek(0)
             content = file.read().strip()
             process, _, rest = content.partition(" ")
             started, _, holder = rest.partition(" ")
             pid, _, machine = process.partition("@")
-            if (
-                machine and machine != socket.gethostname()
-            ):  # a shared directory: that process cannot be checked from here
+            if machine and machine != socket.gethostname():  # that process cannot be checked from here
                 raise LockedError(
                     f"Another run is in progress: {holder}, process {pid} on {machine}.",
                     f"Wait until it has ended, or stop it there.\nIf {machine} is down, choose another directory with --reports.",
@@ -74,19 +70,19 @@ class Lock:
         file.truncate(0)
         file.write(f"{os.getpid()}@{socket.gethostname()} {start_time(os.getpid())} {owner}\n")
         file.flush()
-        if not _try_lock(file, fcntl.LOCK_SH):
+        if not try_lock(file, fcntl.LOCK_SH):
             raise LockedError("Another run started at the same moment.", "Try again.")
         return file
 
     def share(self) -> IO[str]:
         """Hold the lock together with the run's controller. Raises LockedError if a new run has taken it."""
         file = self.path.open("a+", encoding="utf-8")
-        if not _try_lock(file, fcntl.LOCK_SH):
+        if not try_lock(file, fcntl.LOCK_SH):
             raise LockedError("This run has ended, and another one has started.", "Let the other run continue.")
         return file
 
 
-def _try_lock(file: IO[str], kind: int) -> bool:
+def try_lock(file: IO[str] | IO[bytes], kind: int) -> bool:
     try:
         fcntl.flock(file, kind | fcntl.LOCK_NB)
     except BlockingIOError:

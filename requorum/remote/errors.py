@@ -5,6 +5,14 @@ from __future__ import annotations
 from functools import partial
 
 
+class AdvisedError(Exception):
+    """An error whose `advice` tells the operator what to do."""
+
+    def __init__(self, reason: str, advice: str) -> None:
+        super().__init__(reason)
+        self.advice = advice
+
+
 class RemoteError(Exception):
     """A command on a host gave no usable result.
 

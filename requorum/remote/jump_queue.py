@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from requorum.remote.control_lock import try_lock
 from requorum.remote.errors import RemoteError
 
 MAX_LOGINS = 5
@@ -33,17 +34,9 @@ def shared_slot(gateway: str, seconds: float) -> Iterator[None]:
             name = hashlib.sha256(gateway.encode(errors="replace")).hexdigest()[:16]
             paths = [_slots / f"login-{name}-{number}" for number in range(MAX_LOGINS)] if _slots else []
             files = [stack.enter_context(path.open("ab")) for path in paths]
-            while files and not any(_try_lock(file.fileno()) for file in files) and time.monotonic() < deadline:
+            while files and not any(try_lock(file, fcntl.LOCK_EX) for file in files) and time.monotonic() < deadline:
                 time.sleep(0.02)
         yield
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
 
 
 class JumpQueue:

@@ -133,7 +133,7 @@ def wrap(
     """
     prologue = _prologue(mark)
     if watch.is_watched(script):
-        prologue = f"{prologue}; {watch.stall_guard(_seconds(seconds))}"
+        prologue = f"{prologue}; {watch.STALL_GUARD % _seconds(seconds)}"
         script, seconds = watch.with_watch(script), max(seconds, watch.LONGEST_SECONDS)
     if locked and owner:
         prologue = f"{hostlock.guard(owner, LOCK)}; {prologue}"

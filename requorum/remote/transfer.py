@@ -45,9 +45,8 @@ def decode(path: Path) -> None:
         file.seek(PROBE + 1)
         is_plain = file.read(1) == _PLAIN
         file.seek(0)
-        target = (
-            path if is_plain else path.with_suffix(".decoded")
-        )  # in place, each byte is read before it is overwritten
+        # In place, each byte is read before it is overwritten.
+        target = path if is_plain else path.with_suffix(".decoded")
         with target.open("r+b" if is_plain else "wb") as decoded:
             shutil.copyfileobj(received(file), decoded, 1 << 20)
             decoded.truncate()

@@ -64,11 +64,12 @@ rq_watch_read() { local rq_top=$BASHPID; rq_watch "$1" "$2" 'rq_read "$rq_top"' 
 """.strip()
 
 # The parent of the script is `timeout`, which treats SIGALRM as the end of its own time.
-_STALL_GUARD = (
+STALL_GUARD = (
     "exec {rq_alive}> >(exec >/dev/null 2>&1; "
     "{ while read -r -t %s; rq_code=$?; [ $rq_code = 0 ]; do :; done; "
     "[ $rq_code -le 128 ] || ! kill -0 $$ || kill -s ALRM $PPID; } <&0 &)"
 )
+"""Shell that ends a script once it has made no progress for `%s` seconds."""
 
 _PREFIX = b"requorum-progress "
 _LINE = re.compile(re.escape(_PREFIX) + rb"(\d{1,18}|end) (\S{1,30}) ([^\n]{0,200})\n")
@@ -89,11 +90,6 @@ def watch_read(title: str, total: int, script: str) -> str:
     """Return a complete script that runs `script` and reports the bytes that it reads."""
     heading = f"{script.splitlines()[0]}\n" if script.startswith("#: ") else f"#: {title[:1].lower()}{title[1:]}\n"
     return f"{heading}{WATCH}\nrq_work() {{\n{script}\n}}\nrq_watch_read {shlex.quote(title)} {total} rq_work"
-
-
-def stall_guard(seconds: str) -> str:
-    """Return the shell code that ends a script once it has made no progress for `seconds`."""
-    return _STALL_GUARD % seconds
 
 
 class Reports:

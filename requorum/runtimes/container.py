@@ -88,7 +88,7 @@ class Container(UnitRuntime):
             return super().flag_removal_advice(facts, flag)
         return (
             f"Remove --{flag} from Exec= in {path} or its drop-ins, whatever its value. Then run:\n"
-            f"  systemctl daemon-reload && systemctl restart --no-block {facts.unit.runtime.short}"
+            f"  {self.apply_command(facts)}"
         )
 
     def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:

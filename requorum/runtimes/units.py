@@ -124,9 +124,7 @@ class UnitRuntime(Runtime):
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:
         unit, short = facts.unit, facts.unit.runtime.short
-        if (
-            unit.file_state not in NOT_AT_BOOT or unit.runtime.manifest_missing
-        ):  # the verdict reports a missing manifest
+        if unit.file_state not in NOT_AT_BOOT or unit.runtime.manifest_missing:  # the verdict reports the manifest
             return []
         unmask = f"systemctl unmask {short} && " if unit.file_state.startswith("masked") else ""
         remedy = f"Run:\n  {unmask}systemctl enable {short}"

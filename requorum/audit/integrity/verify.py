@@ -108,7 +108,8 @@ def verify(directory: Path, *, digest: str = "", allowed_signers: Path | None = 
         raise NotARunError(f"{directory} is a backup, so it has no report. To check it, use `requorum verify`.")
     found = Verification()
     try:
-        names = set(seals.walk(directory)) if _is_run(directory) else set()
+        is_run = not {JOURNAL, SEAL, SUMMARY}.isdisjoint(os.listdir(directory))
+        names = set(seals.walk(directory)) if is_run else set()
         if not names:
             raise NotARunError(_not_a_run(directory, f"it contains no {JOURNAL}"))
         if _is_regular(directory / JOURNAL):
@@ -139,10 +140,6 @@ def is_backup(directory: Path) -> bool:
     is_run = not names.isdisjoint((SEAL, SUMMARY, REPORT, INVENTORY_COPY))
     names = {name.removesuffix(ENCRYPTED) for name in names}
     return not is_run and (MANIFEST in names or {SNAPSHOT, JOURNAL} <= names)
-
-
-def _is_run(directory: Path) -> bool:
-    return not {JOURNAL, SEAL, SUMMARY}.isdisjoint(os.listdir(directory))
 
 
 def _not_a_run(path: object, why: str) -> str:

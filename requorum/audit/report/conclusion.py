@@ -117,7 +117,8 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
     """Describe a run that ended with exit code 0."""
     changed, changes = bool(report.effective_changes), _describe_changes(report)
     noun, done = report.terms.noun, report.terms.done
-    if not report.terms.is_rollback and not ended.missing and not changed and _is_healthy_but_empty(report):
+    is_empty = _is_healthy(report) and report.verdict is not None and report.verdict.never_written
+    if is_empty and not report.terms.is_rollback and not ended.missing and not changed:
         explanation = (
             "Nothing was ever written to this cluster through the v3 API. "
             "If it used to contain data, every member has lost it: restore a snapshot with --restore."
@@ -229,10 +230,6 @@ def _next_command(report: Report, tone: Tone) -> str:
 
 def _is_healthy(report: Report) -> bool:
     return report.verdict is not None and report.verdict.verdict == "healthy"
-
-
-def _is_healthy_but_empty(report: Report) -> bool:
-    return _is_healthy(report) and report.verdict is not None and report.verdict.never_written
 
 
 def _count(number: int, noun: str) -> str:

@@ -47,15 +47,12 @@ def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
 
 def absence(run: RunOutline) -> str:
     """Return why an earlier run is not shown in full; empty if it is."""
-    if run.availability == "damaged":
-        return "Its journal is damaged or empty."
-    if run.availability == "unread":
-        return "Its journal was too large or too slow to read."
-    if run.availability == "unrecorded":
-        return "This run recorded only its name."
-    if run.availability == "missing":
-        return "Its directory was not on this control node."
-    return ""
+    return {
+        "damaged": "Its journal is damaged or empty.",
+        "unread": "Its journal was too large or too slow to read.",
+        "unrecorded": "This run recorded only its name.",
+        "missing": "Its directory was not on this control node.",
+    }.get(run.availability, "")
 
 
 def _acts(report: Report, recovery: Recovery) -> bool:

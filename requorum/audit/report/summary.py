@@ -8,7 +8,6 @@ from collections import Counter
 from dataclasses import dataclass
 
 from requorum.audit.integrity.seal import REPORT
-from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.conclusion import INTERRUPTED
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import recovery_of
@@ -45,14 +44,6 @@ class Restored:
     keys: int | None
     has_checksum: bool | None
 
-    @classmethod
-    def of(cls, given: SnapshotGiven) -> Restored:
-        return cls(given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum)
-
-
-def _replay(given: SnapshotGiven) -> dict[str, str] | None:
-    return {"to_revision": given.to_revision, "base": given.base, "wal": given.wal} if given.to_revision else None
-
 
 def render_summary(report: Report) -> str:
     """Return the text of summary.json, with sorted keys."""
@@ -66,6 +57,10 @@ def summarize(report: Report) -> dict[str, object]:
     outcome = ended.result if ended else INTERRUPTED
     recovery = recovery_of(report)
     seconds = recovery.seconds_without_quorum
+    restore = replay = None
+    if (given := report.snapshot) and report.is_restore:
+        restore = Restored(given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum)
+        replay = {"to_revision": given.to_revision, "base": given.base, "wal": given.wal} if given.to_revision else None
     return {
         "schema": 1,
         "class": JOURNAL_BROKEN if chain.fault else outcome,
@@ -97,8 +92,8 @@ def summarize(report: Report) -> dict[str, object]:
         "seconds_without_quorum_accuracy": recovery.accuracy,
         "point_of_no_return": recovery.no_return.state,
         "point_of_no_return_at": recovery.no_return.at,
-        "restore": Restored.of(report.snapshot) if report.snapshot and report.is_restore else None,
-        "replay": _replay(report.snapshot) if report.snapshot and report.is_restore else None,
+        "restore": restore,
+        "replay": replay,
         "rescue": report.snapshot.rescue if report.snapshot else None,
         "revision_bump": ended.bump if ended else None,
     }

@@ -21,6 +21,7 @@ from requorum.procedures import inspection
 from requorum.procedures.base import Item
 from requorum.procedures.consequences import NOT_BINDING
 from requorum.procedures.registry import Procedures
+from requorum.remote.errors import AdvisedError
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
@@ -30,13 +31,8 @@ class SiteSteps(list[Step]):
     """The site's steps, in `Run.local_state`. The confirmation lists them before pytest collects them."""
 
 
-class NotConfirmedError(Exception):
+class NotConfirmedError(AdvisedError):
     """The operator did not confirm, or could not be asked."""
-
-    def __init__(self, why: str, advice: str) -> None:
-        super().__init__(why)
-        self.advice = advice
-        """How to confirm."""
 
 
 def confirmation_text(run: Run, *, is_brief: bool = False) -> str:

@@ -165,7 +165,8 @@ def describe_failures(run: Run, failed: Sequence[FailedStep], reason: str = "", 
         steps += [text for text in unique(refusal.advice) if flatten(bare.get(text, text)) not in given]
     if steps:
         lines.append(labelled("next", *map(flowed, steps)))
-        if run.mode != "checks" and not any(map(_names_another_command, steps)):
+        # After advice with a command or an option of Requorum, repeating the same command would mislead.
+        if run.mode != "checks" and not any(invocation.subcommand("") in text or "`--" in text for text in steps):
             lines.append(labelled("rerun", f"  {invocation.repeated(invocation.typed())}"))
     return lines
 
@@ -212,8 +213,3 @@ def _next_steps(failures: Sequence[Failure]) -> list[str]:
         text if set(hosts) in (everywhere, {CONTROL_NODE_LABEL}) else f"For {', '.join(sorted(set(hosts)))}:\n{text}"
         for text, hosts in advice.items()
     ]
-
-
-def _names_another_command(advice: str) -> bool:
-    """Return whether advice has a command or an option of Requorum. Repeating the same command would then mislead."""
-    return invocation.subcommand("") in advice or "`--" in advice

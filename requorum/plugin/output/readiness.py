@@ -74,11 +74,9 @@ class _Result:
             return ""
         if row.outcome != "passed":
             return f" ({', '.join(sorted(hosts))})"
-        return (
-            f" ({len(hosts)}{_UNBROKEN}hosts)"
-            if len(hosts) == len(self.hosts)
-            else (f" (only {len(hosts)} of {len(self.hosts)} hosts evaluated)")
-        )
+        if len(hosts) == len(self.hosts):
+            return f" ({len(hosts)}{_UNBROKEN}hosts)"
+        return f" (only {len(hosts)} of {len(self.hosts)} hosts evaluated)"
 
 
 class Readiness:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Generator, Iterable, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Literal
 
 import pytest
@@ -106,7 +107,6 @@ class Barriers:
         # A replacement worker would rerun the item of the dead one. Setting this in addopts would break -p no:xdist.
         if hasattr(config.option, "maxworkerrestart"):
             config.option.maxworkerrestart = "0"
-        self._permits: Permits | None = None
 
     # What may start
 
@@ -267,20 +267,19 @@ class Barriers:
         """Pass the directory of the permits to each worker."""
         if not node.gateway.spec.popen:
             raise pytest.UsageError(f"--tx {node.gateway.spec}: workers must run on the control node. Use -n NUMBER.")
-        node.workerinput[DIRECTORY] = str(self._get_permits().directory)
+        node.workerinput[DIRECTORY] = str(self._permits.directory)
         node.workerinput[CONTROLLER] = os.getpid()
 
-    def _get_permits(self) -> Permits:
-        if self._permits is None:
-            self._permits = Permits(private_directory(self._config))
-        return self._permits
+    @cached_property
+    def _permits(self) -> Permits:
+        return Permits(private_directory(self._config))
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_make_scheduler(self, config: pytest.Config) -> Lanes:
         """Replace xdist's own scheduler, whatever `--dist` says."""
         from xdist.workermanage import parse_tx_spec_config  # imported late so that -p no:xdist works
 
-        return Lanes(self, self._get_permits(), len(parse_tx_spec_config(config)))
+        return Lanes(self, self._permits, len(parse_tx_spec_config(config)))
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: WorkerController, error: object | None) -> None:

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -26,6 +26,8 @@ from requorum.plugin.scheduling.ordering import Placed, PlaceOf
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
+
+    from requorum.plugin.scheduling.barriers import Barriers
 
 DIRECTORY, CONTROLLER = "requorum_permits", "requorum_controller"
 """Keys of xdist's `workerinput`: the directory of the permits, and the controller's process id."""
@@ -88,28 +90,6 @@ class Gate:
         return True
 
 
-class Progress(Protocol):
-    """What the scheduler needs from the barriers. The barriers decide what may start; the scheduler carries it out."""
-
-    def set_plan(self, plan: Sequence[Placed]) -> None:
-        """Set the run's items, in order."""
-
-    def advance(self) -> tuple[int, ...]:
-        """Start the next group and return its indices; none if no group may start."""
-
-    def block(self, reason: str) -> None:
-        """Let no further group start."""
-
-    def began(self, index: int) -> None:
-        """Note that an item was released."""
-
-    def withdrew(self, index: int) -> None:
-        """Note that a released item never started."""
-
-    def interrupted(self, index: int, why: str) -> None:
-        """Report an item that started and will not finish."""
-
-
 @dataclass(slots=True)
 class Lane:
     """One worker's items as indices of the plan: not yet sent, sent and waiting, and running."""
@@ -120,10 +100,10 @@ class Lane:
 
 
 class Lanes:
-    """An implementation of xdist's `Scheduling` protocol. `workers` is the number of workers that were started."""
+    """An implementation of xdist's `Scheduling` protocol. The barriers decide what may start, and this carries it out."""
 
-    def __init__(self, progress: Progress, permits: Permits, workers: int) -> None:
-        self._progress, self._permits, self._workers = progress, permits, workers
+    def __init__(self, barriers: Barriers, permits: Permits, workers: int) -> None:
+        self._barriers, self._permits, self._workers = barriers, permits, workers
         self._lanes: dict[WorkerController, Lane] = {}
         self._collections: dict[WorkerController, list[str]] = {}
         self._group: set[int] = set()
@@ -155,7 +135,7 @@ class Lanes:
     def schedule(self) -> None:
         """Assign hosts to lanes, queue each worker's first item, and start the first group."""
         plan = self._agreed_plan()
-        self._progress.set_plan(plan)
+        self._barriers.set_plan(plan)
         ranks = sorted({placed.place.rank for placed in plan})
         lanes = list(self._lanes.values())
         for index, placed in enumerate(plan):
@@ -169,12 +149,12 @@ class Lanes:
         first, *others = plans
         for other in others:
             if plans[other] != plans[first]:
-                self._progress.block(f"worker {other} collected different steps from worker {first}")
+                self._barriers.block(f"worker {other} collected different steps from worker {first}")
         return plans[first]
 
     def _advance(self) -> None:
         """Start the next group by releasing its item in each lane."""
-        self._group = set(self._progress.advance())
+        self._group = set(self._barriers.advance())
         self._finished = not self._group
         for node, lane in list(self._lanes.items()):
             self._release(node, lane)
@@ -186,7 +166,7 @@ class Lanes:
         if node.shutting_down:  # the shutdown releases the item, but it has no permit
             return self._abandon(lane)
         lane.running, lane.queued = lane.queued, None
-        self._progress.began(lane.running)
+        self._barriers.began(lane.running)
         self._permits.grant(lane.running)
         self._queue_next(node, lane)
 
@@ -228,14 +208,14 @@ class Lanes:
         if running is not None:
             self._group.discard(running)
             if self._permits.take(running):
-                self._progress.withdrew(running)
+                self._barriers.withdrew(running)
             else:
-                self._progress.interrupted(running, f"its worker {node.gateway.id} died")
+                self._barriers.interrupted(running, f"its worker {node.gateway.id} died")
         self._abandon(lane)
         if was_active and not self._group:
             self._advance()
         if not self._lanes and not self._finished:
-            self._progress.block("every worker exited before the steps were finished")
+            self._barriers.block("every worker exited before the steps were finished")
             self._finished = True  # otherwise xdist would wait for them and report an internal error
         return None
 
