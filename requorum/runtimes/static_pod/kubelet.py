@@ -63,6 +63,71 @@ await_port() {  # waits briefly for the client port, once: etcdctl pauses for a 
 }
 """
 
+_START = f"""
+kubelet() {{ systemctl reset-failed $kubelet_unit 2>/dev/null; systemctl $1 $kubelet_unit; }}
+restart_kubelet() {{ echo "$1"; kubelet restart; restarted=$SECONDS; }}
+give_up() {{  # prints the reason $1 and fails. A forced manifest is left parked, without the flag.
+  trap '' INT TERM
+  if [ -n "$forced" ]; then move_manifest {_PARKED} && remove_force; fi
+  show_failure
+  [ -z "$forced" ] || kubelet restart
+  echo "$1" >&2
+  return 1
+}}
+
+check_deadline() {{  # the time starts over while a database is arriving
+  [ $((SECONDS - begun)) -ge $patience ] || return 0
+  if is_receiving; then
+    begun=$SECONDS
+  else
+    give_up "etcd is not serving after $patience s. If it has no log, run: journalctl -u $kubelet_unit"
+  fi
+}}
+end_back_off() {{  # for an etcd that has no process
+  if keeps_failing; then
+    give_up "etcd exits at every start."
+  elif [ $((SECONDS - restarted)) -ge $interval ]; then
+    restart_kubelet "etcd is not running after $((SECONDS - begun)) s. Restarting $kubelet_unit to end any back-off."
+    interval=$((interval * 2))
+  fi
+}}
+reset_probes() {{  # for an etcd that runs but is not ready
+  [ $((SECONDS - restarted)) -ge {PROBE_SECONDS} ] || return 0
+  restart_kubelet "etcd is still starting. Restarting $kubelet_unit, so that no probe kills it."
+}}
+
+await_ordinary_start() {{
+  until is_ready; do
+    check_deadline || return 1
+    if etcd_lives; then reset_probes; else end_back_off || return 1; fi
+    sleep 0.1
+  done
+}}
+await_forced_start() {{
+  # 1. Wait for the process.
+  while true; do
+    check_deadline || return 1
+    if etcd_lives; then break; fi
+    end_back_off || return 1
+    sleep 0.1
+  done
+  # 2. Take the flag away while the kubelet is stopped.
+  sleep 1  # containerd kills a container if the kubelet ends before the request to start it has returned
+  kubelet stop && move_manifest {_PARKED} && remove_force || {{ give_up "The flag could not be removed."; return 1; }}
+  sleep 0.1
+  # 3. Wait until etcd is ready. Nothing restarts it now.
+  until is_ready; do
+    check_deadline || return 1
+    etcd_lives || {{ give_up "etcd has exited after its start with --force-new-cluster."; return 1; }}
+    sleep 0.1
+  done
+}}
+"""
+"""Shell: the two ways in which `RunPod` waits. Both call `give_up` and fail if etcd does not become ready.
+
+`RunPod.act` sets the variables, and defines `is_ready`, `is_receiving` and `remove_force`.
+"""
+
 
 @dataclass(frozen=True)
 class StopPod(Change):
@@ -157,54 +222,27 @@ class RunPod(Start):
         return f"mv {_PARKED} {_HOME} && systemctl start {self.node}"
 
     def test(self) -> str:
-        return f"""{SERVES}{IS_RUNNING}{FORCE_SHELL}
-[ -f {_HOME} ] && etcd_lives && ! forced_by_us && {{ [ -n "$forced" ] || systemctl is-active -q {self.node}; }}\
-{" && serves" if self.serves else ""}"""
+        # A forced start, for which `act` sets $forced, leaves the kubelet stopped.
+        has_kubelet = f'{{ [ -n "$forced" ] || systemctl is-active -q {self.node}; }}'
+        runs = f"{SERVES}{IS_RUNNING}{FORCE_SHELL}\n[ -f {_HOME} ] && etcd_lives && ! forced_by_us && {has_kubelet}"
+        return f"{runs} && serves" if self.serves else runs
 
     def act(self) -> str:
-        return f"""{_MOVE}{WATCH_LOG}{NAMES}{_AWAIT_PORT}
-{self.define_is_receiving()}trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
-kubelet() {{ systemctl reset-failed {self.node} 2>/dev/null; systemctl $1 {self.node}; }}
+        is_ready = "etcd_lives && await_port && serves" if self.serves else "etcd_lives"
+        return f"""{_MOVE}{WATCH_LOG}{NAMES}{_AWAIT_PORT}{_START}{self.define_is_receiving()}
+is_ready() {{ {is_ready}; }}
 remove_force() {{
 {self._unforce.act()}
 }}
-give_up() {{
-  trap '' INT TERM
-  if [ -n "$forced" ]; then move_manifest {_PARKED} && remove_force; fi
-  show_failure
-  [ -z "$forced" ] || kubelet restart
-  echo "$1" >&2
-}}
+kubelet_unit={self.node} patience={int(self.patience)}
+trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
 ! forced_by_us || forced=yes
 trap 'give_up "The start was interrupted."; exit 1' INT TERM
 move_manifest {_HOME} || return 1
-kubelet start || {{ give_up "{self.node} does not start. Run: journalctl -u {self.node}"; return 1; }}
-begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS} held=
-{self.exit_if_stalled()}\
-until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && await_port && serves" if self.serves else ""}; do
-  if [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; then
-    give_up "etcd is not serving after {int(self.patience)} s. If it has no log, run: journalctl -u {self.node}"
-    return 1
-  elif [ -n "$held" ]; then
-    etcd_lives || {{ give_up "etcd has exited after its start with --force-new-cluster."; return 1; }}
-  elif etcd_lives; then
-    if [ -n "$forced" ]; then
-      sleep 1  # containerd kills a container if the kubelet ends before the request to start it has returned
-      kubelet stop && move_manifest {_PARKED} && remove_force || {{ give_up "The flag could not be removed."; return 1; }}
-      held=yes
-    elif [ $((SECONDS - restarted)) -ge {PROBE_SECONDS} ]; then
-      echo "etcd is still starting. Restarting {self.node}, so that no probe kills it."
-      kubelet restart; restarted=$SECONDS
-    fi
-  elif keeps_failing; then
-    give_up "etcd exits at every start."
-    return 1
-  elif [ $((SECONDS - restarted)) -ge $interval ]; then
-    echo "etcd is not running after $((SECONDS - begun)) s. Restarting {self.node} to end any back-off."
-    kubelet restart; restarted=$SECONDS interval=$((interval * 2))
-  fi
-  sleep 0.1
-done
+kubelet start || {{ give_up "$kubelet_unit does not start. Run: journalctl -u $kubelet_unit"; return 1; }}
+begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS}
+{self.exit_if_stalled()}
+if [ -n "$forced" ]; then await_forced_start; else await_ordinary_start; fi || return 1
 move_manifest {_HOME}"""
 
     @property
