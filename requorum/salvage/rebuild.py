@@ -11,7 +11,7 @@ from pathlib import Path
 from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA
+from requorum.diagnosis.preflight.capacity import DEFAULT_QUOTA, has_room, suggest_quota
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
@@ -19,7 +19,6 @@ from requorum.etcd.storage.detach import plan_emptying
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.problems import Problem
-from requorum.procedures.quota.rules import has_room, suggest_quota
 from requorum.salvage.advice import Advice
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.member import find_start_damage
