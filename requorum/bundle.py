@@ -13,6 +13,13 @@ IS_INSTALLED = (_PACKAGE / "_bundle").is_dir()
 ROOT = _PACKAGE / "_bundle" if IS_INSTALLED else _PACKAGE.parent
 """The directory that contains runbook/, checks/, inventories/, docs/ and conftest.py."""
 
+SALVAGE_STEPS = "test_salvage.py"
+"""The steps that back up the data before a replay. Without them there is no salvage."""
+
+
+def has_steps(file: str) -> bool:
+    return (ROOT / "runbook" / file).is_file()
+
 
 def cache_directory() -> Path:
     """Return Requorum's directory in the user's cache, which may not exist. Nothing there is needed for a run."""

@@ -14,7 +14,8 @@ from requorum.backups.database_file import FileImage as FileImage
 from requorum.backups.database_file import hash_image as hash_image
 from requorum.backups.key_store import SnapshotStore
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import Value, serve_image
+from requorum.etcd.storage.auth_store import AuthStore
+from requorum.etcd.storage.backend import Value, read_db, serve_image
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
@@ -125,3 +126,8 @@ def describe(found: Database, path: Path, label: str) -> Snapshot:
         local_path=str(path.absolute()),
         notes=() if found.has_checksum else (f"{label} {_NO_CHECKSUM}",),
     )
+
+
+def read_users(snapshot: Snapshot) -> AuthStore | None:
+    """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
+    return read_local(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None

@@ -9,11 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from requorum import invocation
 from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.diagnosis.wording import command, lines, resume_command
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.restore import has_restored_data, started_hosts
+from requorum.problems import Problem
 
 
 @dataclass(frozen=True)
@@ -63,6 +66,26 @@ class RestoredCluster:
         all_hosts = self.restore.hosts
         return len(self.members) <= len(all_hosts) // 2 or (self.members != all_hosts and self.is_serving)
 
+    def describe(self) -> str:
+        state = "has started" if self.has_started else "has not started yet"
+        return f"Restore {self.marker.recovery}, begun by {self.marker.operator}, is unfinished. Its cluster {state}."
+
+    def advise_finishing(self) -> str:
+        if self.needs_recovery:
+            return lines("Finish that restore first:", command(invocation.command("recovery", restore="")))
+        finish = "Finish it:" if self.restore.replayed else "Finish it. Any copy of that snapshot will do:"
+        undo = () if self.has_started else ("Or undo it:", command(invocation.command("abort")))
+        return lines(finish, resume_command(self.restore), *undo)
+
+    def refuse_other(self, snapshot: Snapshot | None) -> Problem:
+        """Return the refusal of a run that has no snapshot, or another one than this unfinished restore."""
+        restore, remedy = self.restore, self.advise_finishing()
+        summary = f"The restore of {restore.source} (SHA-256 {restore.snapshot[:16]}) is unfinished"
+        if snapshot is None:
+            return Problem("restore-unfinished", "", f"{summary}, and its cluster has no quorum yet.", remedy)
+        other = f"{snapshot.label} is another snapshot (SHA-256 {snapshot.sha256[:16]})."
+        return Problem("restore-other-snapshot", "", f"{summary}. {other}", remedy)
+
 
 def find_unfinished(reached: Sequence[HostFacts]) -> RestoredCluster | None:
     """Return the restore that has to be resumed; None if there is none, or if only an ordinary recovery can continue it.
@@ -78,6 +101,12 @@ def find_unfinished(reached: Sequence[HostFacts]) -> RestoredCluster | None:
     ):
         return None
     return _describe(newest, reached)
+
+
+def find_resumable(reached: Sequence[HostFacts]) -> RestoredCluster | None:
+    """Return the unfinished restore, unless it has started and all of its data is gone again."""
+    unfinished = find_unfinished(reached)
+    return unfinished if unfinished and (unfinished.hosts or not unfinished.has_started) else None
 
 
 def find_restored_cluster(reached: Sequence[HostFacts]) -> RestoredCluster | None:

@@ -375,12 +375,10 @@ def _revision_of(config: pytest.Config) -> str:
             f"--to-revision needs a revision, which is a positive whole number, or `{LATEST}`. Found {quoted(given)}.",
             f"`{invocation.subcommand('history')}` shows the revisions that can be reached. Nothing was changed.",
         )
-    from requorum.procedures.restore.salvage import procedure as salvage
-
-    if not salvage.is_available():
+    if not bundle.has_steps(bundle.SALVAGE_STEPS):
         flag = "--rescue" if config.option.rescue else "--to-revision"
         raise usage_error(
-            f"{flag} needs runbook/{salvage.STEPS_FILE}, which is missing. Update your copy of the runbook.",
+            f"{flag} needs runbook/{bundle.SALVAGE_STEPS}, which is missing. Update your copy of the runbook.",
             "Nothing was changed.",
         )
     return RESCUE if config.option.rescue else given.lstrip("0")

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 
+from requorum.backups.snapshot_file import read_users
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.engine.backups.fetch import check_reports_location
@@ -19,7 +20,6 @@ from requorum.problems import Problem
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
 from requorum.procedures.repair import Repairable
-from requorum.procedures.restore.facts import read_users
 
 
 def give_verdict(run: Run) -> Diagnosis:

@@ -82,7 +82,7 @@ class Repair(Procedure):
     @classmethod
     def is_available(cls) -> bool:
         """Return whether the runbook has the repair's steps. Without them the repair never applies."""
-        return not cls.steps_file or (bundle.ROOT / "runbook" / cls.steps_file).is_file()
+        return not cls.steps_file or bundle.has_steps(cls.steps_file)
 
     @classmethod
     def role(cls, *, once: bool = False) -> LocalRole:

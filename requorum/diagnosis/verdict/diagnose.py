@@ -3,7 +3,7 @@
 Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
 host that might have newer data was either read or declared lost. Whatever cannot be established is refused.
 
-`restore` decides first whether a snapshot is to be restored. Otherwise the diagnosis runs in one direction:
+An unfinished restore is refused, unless the steps of a recovery can finish it. The diagnosis then runs in one direction:
 
 1. `assessment` decides whose data is kept, and what each host has compared with it.
 2. `members` classifies the members of the kept cluster.
@@ -34,7 +34,7 @@ from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.preflight.stopped import START
-from requorum.diagnosis.restores import RestorePlan
+from requorum.diagnosis.restores import RestorePlan, find_resumable
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict import evidence, restart, rules
 from requorum.diagnosis.verdict.data_loss import loss_with_quorum
@@ -63,7 +63,6 @@ from requorum.facts.marker import RepairWork, Restore
 from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-from requorum.procedures.restore.rules import Decision, decide_restore
 
 Plan = TypeVar("Plan")
 
@@ -209,19 +208,13 @@ class Diagnosis:
         )
 
 
-def diagnose(
-    inventory: Inventory, survey: Survey, snapshot: Snapshot | None = None, means: Means = NO_MEANS
-) -> Diagnosis:
-    """Return the diagnosis of a cluster, given what was read from each etcd host, and the snapshot to restore if any."""
+def diagnose(inventory: Inventory, survey: Survey, *, means: Means = NO_MEANS) -> Diagnosis:
+    """Return the diagnosis of a cluster, given what was read from each etcd host."""
     hosts = classify(inventory, _with_means(survey, means), means)
-    decision = decide_restore(hosts, snapshot)
-    if decision.problems:
-        return _unproven(decision.proof, decision.problems)
-    if decision.restore is not None:
-        return _roles_in_restore(hosts, decision)
-    found = _diagnose_without_snapshot(hosts)
-    found = replace(found, proof=(*decision.proof, *found.proof))
-    return found.with_plan(RestorePlan(is_already_restored=True)) if decision.is_already_restored else found
+    restore = find_resumable(hosts.reached)
+    if restore and not (restore.is_serving or restore.needs_recovery):
+        return _unproven((restore.describe(),), [restore.refuse_other(None)])
+    return _diagnose_without_snapshot(hosts)
 
 
 def _with_means(survey: Survey, means: Means) -> Survey:
@@ -537,22 +530,6 @@ def _roles_in_restart(hosts: Hosts, plan: restart.Restart, proof: tuple[str, ...
         removals=plan.removals,
         stale_members=tuple(f.name for f in hosts.reached if f.name in plan.others and removed_by(f, members)),
         down=True,
-    )
-
-
-def _roles_in_restore(hosts: Hosts, decision: Decision) -> Diagnosis:
-    """Return a diagnosis in which all members start from the snapshot at once, and no host joins."""
-    inventory = hosts.inventory
-    return Diagnosis(
-        verdict=Verdict.RESTORE,
-        proof=decision.proof,
-        survivor=decision.coordinator,
-        possible_loss=Loss(decision.loss),
-        members=_in_order(inventory, decision.members),
-        others=_in_order(inventory, {facts.name for facts in hosts.reached} - set(decision.started)),
-        missing=_in_order(inventory, set(inventory.host_names) - set(decision.members)),
-        down=not hosts.healthy,
-        plans=(RestorePlan(decision.restore),),
     )
 
 

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from requorum.backups.snapshot_file import read_local
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.auth_store import AuthStore
-from requorum.etcd.storage.backend import read_db, read_record
+from requorum.etcd.storage.backend import read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
 from requorum.facts.state.database import read_database
 from requorum.remote import Remote, RemoteError
+from requorum.threads import map_concurrently
 
 
 def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
@@ -34,13 +33,7 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
         below = (data.db.revision + 1).to_bytes(8, "big")
         return replace(facts, matches_snapshot=has_record(remote, facts.conf.snap_dir, snapshot, below))
 
-    with ThreadPoolExecutor(max_workers=max(1, len(survey))) as pool:
-        return {**survey, **{facts.name: facts for facts in pool.map(read, reached_hosts(survey))}}
-
-
-def read_users(snapshot: Snapshot) -> AuthStore | None:
-    """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
-    return read_local(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
+    return {**survey, **{facts.name: facts for facts in map_concurrently(read, reached_hosts(survey))}}
 
 
 def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:

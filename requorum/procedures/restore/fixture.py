@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from requorum import progress
@@ -21,6 +20,7 @@ from requorum.facts.state.api import hash_command, parse_hash
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
 from requorum.remote import Remote, UnexpectedOutputError, harmless
+from requorum.threads import map_concurrently
 
 Item = TypeVar("Item")
 
@@ -49,8 +49,7 @@ class Restoration:
 
     def collect(self, function: Callable[[EtcdMember], Iterable[Item]]) -> list[Item]:
         """Call a function for all members at once, and return the concatenated results."""
-        with ThreadPoolExecutor(max_workers=len(self.members)) as pool:
-            return [item for items in pool.map(lambda etcd: list(function(etcd)), self.members) for item in items]
+        return [item for items in map_concurrently(lambda etcd: list(function(etcd)), self.members) for item in items]
 
     @property
     def old_data_note(self) -> str:
@@ -125,9 +124,9 @@ def compare_members(snapshot: Snapshot, bump: int, remotes: Mapping[str, Remote]
             return [], []
         return _compare_keys(KeyComparison(remotes[name], saved, "snapshot"), snapshot, revision)
 
-    with open_store(snapshot) as store, ThreadPoolExecutor(max_workers=max(1, len(remotes))) as pool:
+    with open_store(snapshot) as store:
         saved = SavedKeys(store)
-        found = list(pool.map(compare, remotes))
+        found = map_concurrently(compare, remotes)
     problems = [problem for problems, _ in found for problem in problems]
     notes = [note for _, notes in found for note in notes]
     if not problems and not notes:

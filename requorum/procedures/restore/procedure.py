@@ -15,10 +15,11 @@ from requorum.audit.times import age, date_and_clock, journal_time
 from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.restores import RestorePlan, without_markers
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.verdict.unreachable import reached_hosts
 from requorum.diagnosis.wording import lines
+from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.describe import has_restore_started
 from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
@@ -31,17 +32,15 @@ from requorum.procedures.base import Item, Procedure
 from requorum.procedures.restore.configuration import advise_unpacking
 from requorum.procedures.restore.facts import compare_hosts
 from requorum.procedures.restore.preflight import bump_for_restore, check_versions
+from requorum.procedures.restore.rules import diagnose_restore
 from requorum.procedures.restore.snapshots.alternatives import DAMAGE_CODES, offer_alternative
-from requorum.procedures.restore.snapshots.found import describe_found, with_advice, without_call_for_snapshot
+from requorum.procedures.restore.snapshots.found import describe_found, with_remedy, without_call_for_snapshot
 from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, suggest_snapshots
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.rescued import UNCERTAIN_KEYS
 
 if TYPE_CHECKING:
     from requorum.procedures.restore.salvage.replayer import Replayer
-
-RESTORED = "restored"
-"""The role of a restored host in plan.json."""
 
 
 class RestoreProcedure(Procedure):
@@ -102,9 +101,8 @@ class RestoreProcedure(Procedure):
 
     @property
     def _replayer(self) -> Replayer:
-        from requorum.procedures.restore.salvage.replayer import (
-            Replayer,  # an ordinary run must not pay for this import
-        )
+        # An ordinary run must not pay for this import.
+        from requorum.procedures.restore.salvage.replayer import Replayer
 
         return self.run.resource(Replayer, Replayer)
 
@@ -136,7 +134,7 @@ class RestoreProcedure(Procedure):
     def _compare(self, snapshot: Snapshot) -> Diagnosis:
         """Compare the hosts with the snapshot, and return the diagnosis with that knowledge."""
         inventory, survey = self.run.inventory, compare_hosts(self.run.surveyor, self.run.survey, snapshot)
-        found = diagnose(inventory, survey, snapshot)
+        found = diagnose_restore(inventory, survey, snapshot)
         plan = replace(found.plan(RestorePlan), snapshot=snapshot, survey=survey)
         if plan.restore is None or plan.restore.token:
             return found.with_plan(plan)
@@ -169,10 +167,9 @@ class RestoreProcedure(Procedure):
         remotes = {name: run.remotes[name] for name in run.reached}
         given, revision = run.request.restore, run.request.to_revision
         advice = offer_alternative(given, run.inventory, remotes, run.folder.parent, ids, revision)
-        return with_advice(without_call_for_snapshot(found), damage, advice)
+        return with_remedy(without_call_for_snapshot(found), damage, damage.remedy, advice)
 
     def applies(self) -> bool:
-        """Return whether a restore begins or is unfinished."""
         return self._restore is not None
 
     def records(self) -> Iterator[SnapshotGiven]:
@@ -206,17 +203,14 @@ class RestoreProcedure(Procedure):
             )
 
     def explain_verdict(self) -> str:
-        """Return what an unproven verdict means for a restore."""
         is_refused = self.run.request.restore and self.run.current_diagnosis.verdict is Verdict.UNPROVEN
         return "It could not be established that a restore is safe." if is_refused else ""
 
     def explain_refusal(self) -> str:
-        """Return that the snapshot is unusable, if it is."""
         is_unusable = self.run.request.restore and self.run.current_diagnosis.snapshot is None
         return "The snapshot cannot be restored." if is_unusable else ""
 
     def inputs(self) -> Iterator[Item]:
-        """Yield the snapshot."""
         if snapshot := self.run.current_diagnosis.snapshot:
             version = f", written by etcd {snapshot.etcd_version}" if snapshot.etcd_version else ""
             checksum = " Its checksum is correct." if snapshot.has_checksum else ""
@@ -229,7 +223,6 @@ class RestoreProcedure(Procedure):
             yield "The cluster was already restored from this snapshot, so it is not restored again."
 
     def consequences(self) -> Iterator[Item]:
-        """Yield the snapshot, what is lost, and the new cluster."""
         run, restore = self.run, self._restore
         if restore and run.current_diagnosis.verdict is Verdict.RESTORE:
             yield from self._describe_origin()
@@ -244,12 +237,10 @@ class RestoreProcedure(Procedure):
             yield from consequences.membership_changes(run)
 
     def _describe_origin(self) -> Iterator[Item]:
-        """Yield what the new cluster starts from."""
         if restore := self._restore:
             yield from _snapshot_items(self.run, restore)
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        """Yield the start of the restored cluster."""
         if has_restore_started(list(self.run.reached.values())):
             passed = "The point of no return has passed: the restored cluster was started."
             yield "", f"{passed} This restore cannot be rolled back."
@@ -257,30 +248,25 @@ class RestoreProcedure(Procedure):
             yield "", consequences.no_return_notice("starting the restored cluster", has_site_steps=has_site_steps)
 
     def plan_roles(self) -> Mapping[str, Collection[str]]:
-        """Return the hosts that start from the snapshot."""
-        return {RESTORED: self._restore.hosts if self._restore else ()}
+        return {Role.RESTORED.value: self._restore.hosts if self._restore else ()}
 
     def results(self) -> Iterator[Item]:
-        """Yield what was restored."""
         if snapshot := self.run.current_diagnosis.snapshot:
             yield "snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}."
         elif restore := self._restore:
             yield "snapshot", f"  {restore.source}\nRevision {restore.revision}."
 
     def heading(self) -> str:
-        """Announce the restore, unless only the steps of a recovery are left."""
         if self.run.current_diagnosis.verdict is not Verdict.RESTORE:
             return super().heading()
         return f"This run will restore cluster {self.run.inventory.cluster} from a snapshot."
 
     @property
     def planned(self) -> str:
-        """A restore, unless only the steps of a recovery are left."""
         return (RESTORE if self.run.current_diagnosis.verdict is Verdict.RESTORE else RECOVERY).noun
 
     @property
     def snapshot_hash(self) -> str:
-        """The SHA-256 that the marker records."""
         return self._restore.snapshot if self._restore else ""
 
     def placeholders(self) -> Iterator[tuple[str, str]]:
@@ -314,12 +300,10 @@ def _replay_fields(replayed: Replayed | None) -> dict[str, Any]:
 
 
 def describe_contents(snapshot: Snapshot) -> str:
-    """Return the revision and the number of keys."""
     return f"Revision {snapshot.revision}, {plural(snapshot.key_count, 'key', grouped=True)}"
 
 
 def _snapshot_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
-    """Yield what the confirmation says about the snapshot."""
     snapshot = run.current_diagnosis.snapshot
     if snapshot is None:
         yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
@@ -345,7 +329,6 @@ def _v2_loss(run: Run) -> str:
 
 
 def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
-    """Yield what the confirmation says about the new cluster."""
     hosts = ", ".join(run.current_diagnosis.members)
     if has_restore_started(list(run.reached.values())):
         yield "Restore", f"{hosts}. The restored data is in place. etcd will be started where it is not running."

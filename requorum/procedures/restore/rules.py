@@ -10,7 +10,7 @@ beyond the snapshot's revision. Damaged data is no loss, except for a database t
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import PurePosixPath
 
 from requorum import invocation
@@ -18,11 +18,18 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.hazards.misplaced_data import undecided_hosts
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
-from requorum.diagnosis.restores import RestoredCluster, find_restored_cluster, find_unfinished
+from requorum.diagnosis.restores import (
+    RestoredCluster,
+    RestorePlan,
+    find_restored_cluster,
+    find_resumable,
+)
 from requorum.diagnosis.verdict import rules
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import host_of
-from requorum.diagnosis.verdict.members import Hosts, may_join
-from requorum.diagnosis.verdict.unreachable import is_declared_lost, unreachable_member_problem
+from requorum.diagnosis.verdict.loss import Loss
+from requorum.diagnosis.verdict.members import Hosts, classify, may_join
+from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, unreachable_member_problem
 from requorum.diagnosis.wording import (
     RERUN,
     acceptance,
@@ -31,52 +38,32 @@ from requorum.diagnosis.wording import (
     lines,
     names_of,
     rerun_with,
-    resume_command,
 )
 from requorum.etcd.snapshot import RESCUE, Snapshot, upload_path
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
 from requorum.facts.state.api import Member
+from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.rescued import AUTH_UNKNOWN
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
 
 
-@dataclass(frozen=True)
-class Decision:
-    """What to do about a restore. With neither `restore` nor `problems`, the ordinary diagnosis applies."""
-
-    proof: tuple[str, ...] = ()
-    problems: tuple[Problem, ...] = ()
-    restore: Restore | None = None
-    members: tuple[str, ...] = ()
-    """The hosts of `restore` on which this run works."""
-    started: tuple[str, ...] = ()
-    """Those of `members` that must not be fenced again, because the restored cluster has started."""
-    coordinator: str = ""
-    """The member through which the cluster is managed."""
-    loss: str = ""
-    is_already_restored: bool = False
-
-
-def decide_restore(hosts: Hosts, snapshot: Snapshot | None) -> Decision:
-    """Return whether to begin, resume or refuse a restore. `snapshot` is None without `--restore`."""
+def diagnose_restore(inventory: Inventory, survey: Survey, snapshot: Snapshot) -> Diagnosis:
+    """Begin, resume or refuse a restore. A serving cluster that already comes from the snapshot gets an ordinary verdict."""
+    hosts = classify(inventory, survey)
     if unfinished := find_resumable(hosts.reached):
         return _resume(hosts, unfinished, snapshot)
-    if snapshot is None:
-        return Decision()
     present = find_restored_cluster(hosts.reached)
     if present is not None and present.restore.snapshot == snapshot.sha256 and not snapshot.replayed:
-        return _repeat(present)
+        return _repeat(hosts, present)
     return _begin(hosts, snapshot)
 
 
-def find_resumable(reached: Sequence[HostFacts]) -> RestoredCluster | None:
-    """Return the unfinished restore, unless it has started and all of its data is gone again."""
-    unfinished = find_unfinished(reached)
-    return unfinished if unfinished and (unfinished.hosts or not unfinished.has_started) else None
+def refusal(*problems: Problem, proof: tuple[str, ...] = ()) -> Diagnosis:
+    return Diagnosis(Verdict.UNPROVEN, proof, may_continue=False).refused(problems)
 
 
 def check_before_replay(hosts: Hosts) -> list[Problem]:
@@ -84,10 +71,10 @@ def check_before_replay(hosts: Hosts) -> list[Problem]:
     return rules.first_objection((*_BEFORE_RESTORE, _member_in_damaged_data_without_host), hosts)
 
 
-def _begin(hosts: Hosts, snapshot: Snapshot) -> Decision:
+def _begin(hosts: Hosts, snapshot: Snapshot) -> Diagnosis:
     inventory = hosts.inventory
     if problems := rules.first_objection(_BEFORE_RESTORE, hosts):
-        return Decision(problems=tuple(problems))
+        return refusal(*problems)
     chosen = _choose_hosts(hosts, snapshot)
     names = tuple(facts.name for facts in chosen)
     restore = Restore(
@@ -104,37 +91,50 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> Decision:
         *(() if snapshot.replayed else (f"The snapshot {snapshot.label} is at revision {snapshot.revision}.",)),
         *(f"{name}: {_describe_host(facts)}" for name, facts in hosts.survey.items()),
     )
-    decision = _weigh_losses(Decision(proof, (), restore, names, (), coordinator), hosts, hosts.reached, snapshot)
+    found = _weigh_losses(_roles(hosts, restore, names, coordinator, proof), hosts, hosts.reached, snapshot)
     rescued = snapshot.replayed.rescued if snapshot.replayed else None
     if rescued and rescued.auth == "unknown" and not inventory.decisions.accept_no_auth:
         accept = Decisions(accept_no_auth=True)
         remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
-        return Decision(proof, (*decision.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept)))
-    return decision
+        return refusal(*found.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept), proof=proof)
+    return found
 
 
-def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot | None) -> Decision:
-    marker, restore = cluster.marker, cluster.restore
-    state = "has started" if cluster.has_started else "has not started yet"
-    proof = (f"Restore {marker.recovery}, begun by {marker.operator}, is unfinished. Its cluster {state}.",)
-    members, needs_recovery = cluster.members, cluster.needs_recovery
-    if snapshot is None and (cluster.is_serving or needs_recovery):
-        return Decision()
-    if snapshot is None or snapshot.sha256 != restore.snapshot:
-        return Decision(proof, (_unfinished(cluster, snapshot),))
-    if needs_recovery:
-        return _repeat(cluster)
+def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> Diagnosis:
+    marker, restore, members, proof = cluster.marker, cluster.restore, cluster.members, (cluster.describe(),)
+    if snapshot.sha256 != restore.snapshot:
+        return refusal(cluster.refuse_other(snapshot), proof=proof)
+    if cluster.needs_recovery:
+        return _repeat(hosts, cluster)
     if problems := _missing_hosts(hosts, cluster) or rules.first_objection(_BEFORE_RESTORE, hosts):
-        return Decision(proof, tuple(problems))
-    coordinator = marker.survivor if marker.survivor in members else members[0]
-    if cluster.has_started:
-        return Decision(proof, (), restore, members, members, coordinator, _usual_loss(snapshot))
+        return refusal(*problems, proof=proof)
+    found = _roles(hosts, restore, members, marker.survivor if marker.survivor in members else members[0], proof)
+    if cluster.has_started:  # Its members must not be fenced again.
+        others = tuple(name for name in found.others if name not in members)
+        return replace(found, others=others, possible_loss=Loss(_usual_loss(snapshot)))
     # The old cluster may have continued, or a host may have come back, since the first run.
     with_old_data = [facts for facts in hosts.reached if facts.cluster_id != restore.cluster_id]
-    return _weigh_losses(Decision(proof, (), restore, members, (), coordinator), hosts, with_old_data, snapshot)
+    return _weigh_losses(found, hosts, with_old_data, snapshot)
 
 
-def _repeat(cluster: RestoredCluster) -> Decision:
+def _roles(
+    hosts: Hosts, restore: Restore, members: Sequence[str], coordinator: str, proof: tuple[str, ...]
+) -> Diagnosis:
+    """Return a diagnosis in which all members start from the snapshot at once, and no host joins."""
+    names, reached = hosts.inventory.host_names, {facts.name for facts in hosts.reached}
+    return Diagnosis(
+        verdict=Verdict.RESTORE,
+        proof=proof,
+        survivor=coordinator,
+        members=tuple(name for name in names if name in members),
+        others=tuple(name for name in names if name in reached),
+        missing=tuple(name for name in names if name not in members),
+        down=not hosts.healthy,
+        plans=(RestorePlan(restore),),
+    )
+
+
+def _repeat(hosts: Hosts, cluster: RestoredCluster) -> Diagnosis:
     """The cluster comes from this very snapshot. `accept_loss` does not count: it may be left over from that restore."""
     marker = cluster.marker
     done = f"The cluster was already restored from this snapshot, by recovery {marker.recovery} of {marker.operator}."
@@ -142,14 +142,15 @@ def _repeat(cluster: RestoredCluster) -> Decision:
         f"To discard it and restore the snapshot again, remove {RESTORED_PATH} on every host and add `--accept-loss`."
     )
     if cluster.is_serving:
-        return Decision((done, again), is_already_restored=True)
+        found = diagnose(hosts.inventory, hosts.survey)
+        return replace(found, proof=(done, again, *found.proof)).with_plan(RestorePlan(is_already_restored=True))
     remedy = lines(
         "Recover that cluster instead, to keep what was written since:",
         command(invocation.command("recovery", restore="")),
         again,
     )
     summary = f"{done} It has no quorum now, but its data is still on {names_of(cluster.hosts)}."
-    return Decision(problems=(Problem("restore-already-done", "", summary, remedy),))
+    return refusal(Problem("restore-already-done", "", summary, remedy))
 
 
 def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
@@ -159,14 +160,14 @@ def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
     return allowed or [min(reached, key=lambda facts: facts.name != snapshot.origin_host)]
 
 
-def _weigh_losses(decision: Decision, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Decision:
+def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Diagnosis:
     """Add what would be lost on `holders`, and refuse unless the operator accepts it."""
     inventory = hosts.inventory
     found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.host(f.name).lost) for f in holders}
     losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
     if not losses and (not in_replay or inventory.etcd.accept_loss):
-        return replace(decision, loss=_usual_loss(snapshot))
+        return replace(roles, possible_loss=Loss(_usual_loss(snapshot)))
     if inventory.etcd.accept_loss:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in found.items() if texts)
@@ -176,20 +177,20 @@ def _weigh_losses(decision: Decision, hosts: Hosts, holders: Sequence[HostFacts]
         )
         later = lines(*in_replay) or f"Any write after revision {snapshot.revision} is lost."
         loss = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
-        return replace(decision, proof=(*decision.proof, *losses), loss=loss)
+        return replace(roles, proof=(*roles.proof, *losses), possible_loss=Loss(loss))
     if snapshot.replayed:
-        return Decision(decision.proof, (_replay_loss_problem(snapshot, [*in_replay, *losses]),))
+        return refusal(_replay_loss_problem(snapshot, [*in_replay, *losses]), proof=roles.proof)
     is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
     headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
     summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
     accept = Decisions(accept_loss=True)
-    is_begun = decision.restore is not None and bool(decision.restore.token)
+    is_begun = roles.restore is not None and bool(roles.restore.token)
     remedy = lines(
         "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
         command(invocation.command("abort" if is_begun else "recovery", restore="")),
         f"To give it up, {rerun_with(accept)}. The data is then moved aside.",
     )
-    return Decision(decision.proof, (Problem("restore-would-lose-data", "", summary, remedy, accept),))
+    return refusal(Problem("restore-would-lose-data", "", summary, remedy, accept), proof=roles.proof)
 
 
 def _usual_loss(snapshot: Snapshot) -> str:
@@ -227,14 +228,6 @@ def _describe_host(facts: HostFacts | UnreachableHost) -> str:
     return f"Its data is intact, at revision {facts.data.revision}. {facts.unit.state_sentence}"
 
 
-def _how_to_finish(cluster: RestoredCluster) -> str:
-    if cluster.needs_recovery:
-        return lines("Finish that restore first:", command(invocation.command("recovery", restore="")))
-    finish = "Finish it:" if cluster.restore.replayed else "Finish it. Any copy of that snapshot will do:"
-    undo = () if cluster.has_started else ("Or undo it:", command(invocation.command("abort")))
-    return lines(finish, resume_command(cluster.restore), *undo)
-
-
 def other_request_problem(cluster: RestoredCluster) -> Problem:
     """Return the refusal of a run that asks for another replay than the unfinished restore did."""
     restore = cluster.restore
@@ -242,7 +235,7 @@ def other_request_problem(cluster: RestoredCluster) -> Problem:
         f"The restore of {restore.source} at revision {restore.revision} is unfinished. "
         "It was begun with another choice of `--restore`, `--to-revision` or `--rescue`."
     )
-    return Problem("restore-other-snapshot", "", summary, _how_to_finish(cluster))
+    return Problem("restore-other-snapshot", "", summary, cluster.advise_finishing())
 
 
 def missing_result_problem(cluster: RestoredCluster, backup_directory: PurePosixPath) -> Problem:
@@ -253,15 +246,6 @@ def missing_result_problem(cluster: RestoredCluster, backup_directory: PurePosix
     if not cluster.has_started:
         remedy = lines(remedy, "If the file is gone, abort and then begin again:", command(invocation.command("abort")))
     return Problem("restore-unfinished", "", summary, remedy)
-
-
-def _unfinished(cluster: RestoredCluster, snapshot: Snapshot | None) -> Problem:
-    restore, remedy = cluster.restore, _how_to_finish(cluster)
-    summary = f"The restore of {restore.source} (SHA-256 {restore.snapshot[:16]}) is unfinished"
-    if snapshot is None:
-        return Problem("restore-unfinished", "", f"{summary}, and its cluster has no quorum yet.", remedy)
-    other = f"{snapshot.label} is another snapshot (SHA-256 {snapshot.sha256[:16]})."
-    return Problem("restore-other-snapshot", "", f"{summary}. {other}", remedy)
 
 
 def _missing_hosts(hosts: Hosts, cluster: RestoredCluster) -> list[Problem]:

@@ -124,9 +124,8 @@ class OldKeys:
             return self._wanted(Pair(one.key, one.value, one.lease) for one in found)
 
     def _from_replay(self) -> Keys | None:
-        from requorum.procedures.restore.salvage.replayer import (
-            Replayer,  # the other sources must not pay for this import
-        )
+        # The other sources must not pay for this import.
+        from requorum.procedures.restore.salvage.replayer import Replayer
 
         request = self._request
         if self._replayer is None:

@@ -106,7 +106,6 @@ class Undelete(Procedure):
         return self.run.resource(OldKeys, lambda run: OldKeys(run, self._request))
 
     def applies(self) -> bool:
-        """Return whether the operator has asked for it."""
         return self.run.request.undelete is not None
 
     def prepare(self) -> None:
@@ -322,18 +321,15 @@ class Undelete(Procedure):
     # For the terminal and the report
 
     def records(self) -> Iterator[RepairFound]:
-        """Yield the request."""
         title = f"Undelete {self._request.subject} from {self._request.origin}"
         for work in self.run.current_diagnosis.repairs:
             yield RepairFound(work.name, title, work.hosts, True, (_WRITE_STEP,))
 
     def explain_verdict(self) -> str:
-        """Say why there is no undelete."""
         is_refused = self.run.current_diagnosis.verdict is not Verdict.UNDELETE
         return "An undelete needs a cluster that accepts writes." if is_refused else ""
 
     def explain_refusal(self) -> str:
-        """Return what was refused."""
         return "The keys cannot be brought back."
 
     def listing(self) -> Iterator[Item]:
@@ -351,11 +347,9 @@ class Undelete(Procedure):
         return [f"Every key is listed in:\n  {path}"] if path.exists() else []
 
     def heading(self) -> str:
-        """Announce the undelete."""
         return f"This run will bring deleted keys back into cluster {self.run.inventory.cluster}."
 
     def consequences(self) -> Iterator[Item]:
-        """Yield the request."""
         yield "Undelete", f"The missing keys of {self._request.subject}, from {self._request.origin}."
         if (pause := self._work.pause).hosts:
             yield "Pause", pause.consequence
@@ -365,7 +359,6 @@ class Undelete(Procedure):
         yield "Backup", f"A snapshot will first be saved in {self.run.inventory.backup.directory}."
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        """Yield that there is no rollback."""
         yield "", f"Clients see each key at once, so {invocation.name('abort')} does not delete it again."
 
     def plan_roles(self) -> Mapping[str, tuple[str, ...]]:
@@ -374,7 +367,6 @@ class Undelete(Procedure):
 
     @property
     def snapshot_hash(self) -> str:
-        """The SHA-256 of the given backup."""
         return self._work.backup_hash
 
     def ending(self) -> tuple[str, list[str]] | None:
@@ -387,7 +379,6 @@ class Undelete(Procedure):
         return "recovered", [one.text for one in notes if one.step.startswith(_WRITE_STEP)]
 
     def results(self) -> Iterator[Item]:
-        """Yield where the list is, and repeat the warnings."""
         yield from (("keys", text) for text in self._describe_list())
         yield from (("warning", text) for text in self._warnings)
 

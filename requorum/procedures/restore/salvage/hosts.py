@@ -34,6 +34,7 @@ from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, t
 from requorum.salvage.advice import RECOVERY
 from requorum.salvage.bases import Base, Bases, Member
 from requorum.salvage.wals import ClusterLog, Wal, Wals
+from requorum.threads import map_concurrently
 
 _OLD_COPIES = 6
 """How many old copies of a WAL are read on each host, newest first."""
@@ -105,8 +106,7 @@ class _HostBases(Bases):
     @cached_property
     def own(self) -> list[Base]:
         """The members' own databases, including damaged ones."""
-        with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
-            return [base for bases in pool.map(self._summarize_own, self._hosts) for base in bases]
+        return [base for bases in map_concurrently(self._summarize_own, self._hosts) for base in bases]
 
     @cached_property
     def copies(self) -> list[Base]:
@@ -239,8 +239,7 @@ class _HostWals(Wals):
 
     @cached_property
     def _found(self) -> list[Wal]:
-        with ThreadPoolExecutor(max_workers=len(self._hosts) or 1) as pool:
-            return [wal for wals in pool.map(self._list, self._hosts) for wal in wals]
+        return [wal for wals in map_concurrently(self._list, self._hosts) for wal in wals]
 
     def _list(self, facts: HostFacts) -> list[Wal]:
         command = wal_files.list_command(facts.conf.wal_dir, [facts.conf.data_dir, facts.conf.wal_dir, self._backups])

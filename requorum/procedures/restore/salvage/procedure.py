@@ -7,23 +7,16 @@ from dataclasses import replace
 
 from requorum import bundle
 from requorum.backups.snapshot_file import SnapshotError
-from requorum.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster
+from requorum.diagnosis.restores import RestoredCluster, RestorePlan, find_restored_cluster, find_resumable
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.members import classify
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
-from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.restore import rules
 from requorum.procedures.restore.procedure import RestoreProcedure, describe_contents
+from requorum.procedures.restore.rules import refusal
 from requorum.procedures.restore.salvage import rules as salvage
 from requorum.rescued import UNCERTAIN_KEYS
-
-STEPS_FILE = "test_salvage.py"
-
-
-def is_available() -> bool:
-    """Return whether the runbook has the steps that back up the data first."""
-    return (bundle.ROOT / "runbook" / STEPS_FILE).is_file()
 
 
 class SalvageProcedure(RestoreProcedure):
@@ -41,9 +34,9 @@ class SalvageProcedure(RestoreProcedure):
         """Resume or begin a replay, if one is asked for or nothing else can help."""
         run, reached = self.run, list(self.run.reached.values())
         given, problems = self._source.result() if self._source else (None, ())
-        if problems or run.mode == "abort" or not is_available():
+        if problems or run.mode == "abort" or not bundle.has_steps(bundle.SALVAGE_STEPS):
             return super().judge(ordinary)
-        revision, unfinished = run.request.to_revision, rules.find_resumable(reached)
+        revision, unfinished = run.request.to_revision, find_resumable(reached)
         if given and not revision:
             found = super().judge(ordinary)
             return found if unfinished else self._with_later_writes(found)
@@ -70,19 +63,16 @@ class SalvageProcedure(RestoreProcedure):
         if problems and not asked.to_revision and not salvage.is_chosen(ordinary(), run.inventory):
             named = {problem.host for problem in problems if problem.host}
             others = (problem for problem in ordinary().problems if problem.host not in named)
-            return salvage.with_offer(_refusal(*problems, *others), salvage.ONCE_RESOLVED)
+            return salvage.with_offer(refusal(*problems, *others), salvage.ONCE_RESOLVED)
         try:
-            found = (
-                _refusal(*problems)
-                if problems
-                else self._compare(self._replayer.choose(asked, given, apart, run.inventory))
-            )
+            chosen = None if problems else self._replayer.choose(asked, given, apart, run.inventory)
+            found = self._compare(chosen) if chosen else refusal(*problems)
         except SnapshotError as error:
             if not asked.to_revision:  # The list of snapshots is then the next step.
                 has_advice = error.problem.code != "nothing-to-replay"
                 problem = error.problem if has_advice else replace(error.problem, remedy="")
                 return ordinary().refused([problem], first=True)
-            found = _refusal(error.problem)
+            found = refusal(error.problem)
         found = found.with_plan(replace(found.plan(RestorePlan), is_salvage=True))
         loss = found.possible_loss
         return replace(found, possible_loss=loss and replace(loss, left_out=tuple(apart)))
@@ -91,14 +81,14 @@ class SalvageProcedure(RestoreProcedure):
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""
         run, restore = self.run, unfinished.restore
         if asked.to_revision and not asked.is_same_request(restore.replayed):
-            return _refusal(rules.other_request_problem(unfinished))
+            return refusal(rules.other_request_problem(unfinished))
         if unfinished.needs_recovery:
             return self._as_done(unfinished) if asked.to_revision else None
         if snapshot := self._replayer.fetch(restore):
             return self._compare(snapshot)
         if unfinished.is_serving:
             return diagnose(run.inventory, run.survey)
-        return _refusal(rules.missing_result_problem(unfinished, run.inventory.backup.directory))
+        return refusal(rules.missing_result_problem(unfinished, run.inventory.backup.directory))
 
     def _repeat(self, asked: Replayed) -> Diagnosis | None:
         """Return the diagnosis if this request has made the present cluster. One that has failed may be salvaged again."""
@@ -111,7 +101,7 @@ class SalvageProcedure(RestoreProcedure):
         """Give the verdict of a repeated restore, which needs only the hash of its snapshot."""
         restore = cluster.restore
         recorded = Snapshot(restore.source, 0, restore.snapshot, restore.revision, 0)
-        return diagnose(self.run.inventory, self.run.survey, recorded)
+        return rules.diagnose_restore(self.run.inventory, self.run.survey, recorded)
 
     def _with_later_writes(self, found: Diagnosis) -> Diagnosis:
         plan = found.plan(RestorePlan)
@@ -127,7 +117,6 @@ class SalvageProcedure(RestoreProcedure):
         return bool(snapshot and snapshot.replayed) and self._replayer.carry_out()
 
     def explain_verdict(self) -> str:
-        """Say where the new cluster comes from."""
         verdict = self.run.current_diagnosis.verdict
         if self._is_replaying and verdict is Verdict.UNPROVEN:
             return "It could not be established that rebuilding the cluster is safe."
@@ -145,7 +134,6 @@ class SalvageProcedure(RestoreProcedure):
         return "" if self._is_replaying and not is_unusable else super().explain_refusal()
 
     def inputs(self) -> Iterator[Item]:
-        """Yield the files that are used, and what was found in them."""
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
             yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}.", *snapshot.notes))
@@ -190,7 +178,6 @@ class SalvageProcedure(RestoreProcedure):
             yield "Backup", f"The present data will first be saved in {self.run.inventory.backup.directory}."
 
     def results(self) -> Iterator[Item]:
-        """Yield the files that were used."""
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
             yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}."))
@@ -199,7 +186,6 @@ class SalvageProcedure(RestoreProcedure):
             yield from super().results()
 
     def heading(self) -> str:
-        """Announce the revision."""
         restore, cluster = self._restore, self.run.inventory.cluster
         if not (restore and restore.replayed) or self.run.current_diagnosis.verdict is not Verdict.RESTORE:
             return super().heading()
@@ -230,7 +216,3 @@ def _rescue_items(snapshot: Snapshot) -> Iterator[Item]:
             yield "uncertain", f"  {snapshot.uncertain_file}"
         elif rescued.has_list:
             yield "uncertain", f"See {UNCERTAIN_KEYS} in the directory of the run that began this rescue."
-
-
-def _refusal(*problems: Problem) -> Diagnosis:
-    return Diagnosis(Verdict.UNPROVEN, (), may_continue=False).refused(problems)

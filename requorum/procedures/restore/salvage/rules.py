@@ -7,7 +7,6 @@ that intact data is merely unmounted or misplaced.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from requorum import invocation
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
@@ -17,6 +16,7 @@ from requorum.etcd.snapshot import LATEST
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RESTORED_PATH
 from requorum.inventory import Inventory
+from requorum.procedures.restore.snapshots.found import with_remedy
 
 ONCE_RESOLVED = "Once the other problems are resolved, a recovery salvages what the damaged files contain."
 ALREADY_RESCUED = (
@@ -62,12 +62,7 @@ def describe_offer(*, is_automatic: bool) -> str:
 def with_offer(found: Diagnosis, offer: str) -> Diagnosis:
     """Return a diagnosis that `needs_salvage`, with the offer of a salvage in front of the other choices."""
     old = next(problem for problem in found.problems if problem.code == _NO_USABLE_DATA)
-    new = replace(old, remedy=lines(offer, "There are two other choices.", old.remedy))
-    return replace(
-        found,
-        problems=tuple(new if problem is old else problem for problem in found.problems),
-        advice=tuple(new.remedy if text == old.remedy else text for text in found.advice),
-    )
+    return with_remedy(found, old, offer, "There are two other choices.", old.remedy)
 
 
 def describe_repeat(rebuilt_at: int, revision: int) -> str:

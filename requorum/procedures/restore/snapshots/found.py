@@ -56,12 +56,12 @@ def with_snapshots(
 ) -> Diagnosis:
     """Return the diagnosis with the snapshots, and the command that restores one, in the remedy. It must `needs_snapshot`."""
     old = next(problem for problem in diagnosis.problems if problem.code in _CODES)
-    return with_advice(diagnosis, old, lines(failure, describe_found(found, searched)))
+    return with_remedy(diagnosis, old, old.remedy, failure, describe_found(found, searched))
 
 
-def with_advice(diagnosis: Diagnosis, old: Problem, advice: str) -> Diagnosis:
-    """Return the diagnosis with more advice after the remedy of one of its problems."""
-    new = replace(old, remedy=lines(old.remedy, advice))
+def with_remedy(diagnosis: Diagnosis, old: Problem, *remedy: str) -> Diagnosis:
+    """Return the diagnosis with these lines as the remedy of one of its problems."""
+    new = replace(old, remedy=lines(*remedy))
     return replace(
         diagnosis,
         problems=tuple(new if problem is old else problem for problem in diagnosis.problems),

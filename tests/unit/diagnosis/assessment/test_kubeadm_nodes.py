@@ -13,6 +13,7 @@ from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
 from requorum.procedures.bump.rules import may_lose_writes, uses_kubernetes
+from requorum.procedures.restore.rules import diagnose_restore
 from tests.unit.builders import (
     conf,
     data,
@@ -138,7 +139,7 @@ def test_emptied_nodes_do_not_join_it(first: HostFacts) -> None:
 @pytest.mark.parametrize("first", [serving(0, bare()), stopped(0, bare())])
 def test_a_restore_loses_nothing_with_it(first: HostFacts) -> None:
     hosts = survey(*map(kubeadm, (first, crashing(1), crashing(2))))
-    found = diagnose(inventory(), hosts, SNAPSHOT)
+    found = diagnose_restore(inventory(), hosts, SNAPSHOT)
     assert (found.verdict, found.acts) == (Verdict.RESTORE, True)
 
 

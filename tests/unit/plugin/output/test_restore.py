@@ -17,7 +17,6 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.audit.plan_file import Basis, Plan, stable_text
 from requorum.diagnosis.restores import RestorePlan
-from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -31,6 +30,7 @@ from requorum.plugin.plans.basis import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
 from requorum.procedures import inspection
 from requorum.procedures.restore.procedure import RestoreProcedure
+from requorum.procedures.restore.rules import diagnose_restore
 from requorum.request import Request
 from tests.unit.builders import THREE, emptied, healthy, inventory, members, name, survey, unreachable
 
@@ -53,7 +53,7 @@ def restoring(
     run = Run("recovery", chosen or inventory(), folder, run_name, "ada@desk", 1, (), recovery=run_name)
     run.request, snapshot = Request(restore=SNAPSHOT.label), replace(SNAPSHOT, **more)
     run.survey = survey(*(hosts or EMPTIED))
-    found = with_snapshot(diagnose(run.inventory, run.survey, snapshot), snapshot)
+    found = with_snapshot(diagnose_restore(run.inventory, run.survey, snapshot), snapshot)
     run.diagnosis = RestoreProcedure(run).conclude(found)
     return run
 

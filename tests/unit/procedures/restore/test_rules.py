@@ -21,6 +21,7 @@ from requorum.facts.restore import STAGING_PREFIX, Stage
 from requorum.facts.state.v2_api import V2
 from requorum.inventory import Inventory
 from requorum.procedures.restore.preflight import bump_for_restore, check_restorable
+from requorum.procedures.restore.rules import diagnose_restore
 from tests.unit.builders import (
     THREE,
     conf,
@@ -65,7 +66,8 @@ ALL, TWO = restore_of(0, 1, 2), restore_of(0, 1)
 def verdict(
     *hosts: HostFacts | UnreachableHost, of: Snapshot | None = SNAPSHOT, given: Inventory | None = None
 ) -> Diagnosis:
-    return diagnose(given or inventory(), drop_finished_markers(survey(*hosts)), of)
+    cluster = given or inventory(), drop_finished_markers(survey(*hosts))
+    return diagnose_restore(*cluster, of) if of else diagnose(*cluster)
 
 
 def codes(found: Diagnosis) -> list[str]:
