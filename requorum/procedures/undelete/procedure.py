@@ -47,7 +47,7 @@ from requorum.procedures.undelete.changes import (
 from requorum.request import UndeleteRequest, quote_key
 
 if TYPE_CHECKING:
-    from requorum.procedures.undelete.old_keys import Keys, OldKeys
+    from requorum.procedures.undelete.facts import Keys, OldKeys
 
 KEY_LIST = "undelete-keys.txt"
 _WRITE_STEP, _MISSING = "test_undelete_keys", "missing"
@@ -101,7 +101,7 @@ class Undelete(Procedure):
 
     @property
     def _old_keys(self) -> OldKeys:
-        from requorum.procedures.undelete.old_keys import OldKeys  # an ordinary run must not pay for this import
+        from requorum.procedures.undelete.facts import OldKeys  # an ordinary run must not pay for this import
 
         return self.run.resource(OldKeys, lambda run: OldKeys(run, self._request))
 
@@ -167,7 +167,7 @@ class Undelete(Procedure):
     def _select(self, facts: HostFacts, old: Keys) -> list[Problem]:
         """Decide on each old key, and return the reasons to refuse."""
         from requorum.etcd.storage.kubernetes_namespaces import select_namespace
-        from requorum.procedures.undelete.written_keys import judge_existing
+        from requorum.procedures.undelete.rules import judge_existing
 
         request, work = self._request, self._work
         now = self._old_keys.read_live(facts, values=self._old_keys.may_have_objects)
@@ -292,7 +292,7 @@ class Undelete(Procedure):
 
     def _watch(self) -> list[Problem]:
         """Update the outcomes once the clients have had their time. Return a problem if no controller manager leads."""
-        from requorum.procedures.undelete.written_keys import review_keys
+        from requorum.procedures.undelete.rules import review_keys
 
         work, host = self._work, self.run.current_diagnosis.survivor
         with progress.task("Watch the keys", host):

@@ -21,7 +21,8 @@ from requorum.platforms.kubernetes import pause
 from requorum.platforms.kubernetes.facts import API, MANAGER
 from requorum.platforms.registry import platforms_for
 from requorum.procedures import inspection
-from requorum.procedures.undelete import old_keys, written_keys
+from requorum.procedures.undelete import facts as old_keys
+from requorum.procedures.undelete import rules as written_keys
 from requorum.procedures.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.procedures.undelete.procedure import KEY_LIST, Undelete
 from requorum.remote import Remote
