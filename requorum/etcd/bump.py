@@ -64,14 +64,12 @@ class Bump:
 
     @property
     def announcement(self) -> str:
-        """The line for the plan and the confirmation."""
         if self.amount:
             return f"The revision will be bumped by {self.amount:,} and marked compacted, so every watcher lists again."
         return f"The revision will not be bumped. {self.explanation}"
 
     @property
     def result(self) -> str:
-        """The lines for the result of a finished recovery."""
         if self.amount:
             return f"The revision was bumped by {self.amount:,} and marked compacted, so every watcher lists again."
         text = f"The revision was not bumped. {self.explanation}"

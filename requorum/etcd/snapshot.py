@@ -50,7 +50,6 @@ class Replayed:
 
     @property
     def sources(self) -> tuple[str, ...]:
-        """A line for each file that is used."""
         return tuple(f"{kind}: {label}" for kind, label in (("Base", self.base), ("WAL", self.wal)) if label)
 
     def is_same_request(self, other: Replayed | None) -> bool:
@@ -69,7 +68,6 @@ class Replayed:
 
 
 def upload_path(backup_directory: PurePosixPath, sha256: str) -> PurePosixPath:
-    """Return where a host has the snapshot with this hash during a restore."""
     return backup_directory / f"{UPLOAD_PREFIX}{sha256[:16]}.db"
 
 

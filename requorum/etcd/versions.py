@@ -138,5 +138,4 @@ def release_of(version: str) -> Version:
 
 
 def shown(version: Version) -> str:
-    """Return a version as it is written, such as `3.5`."""
     return ".".join(map(str, version))

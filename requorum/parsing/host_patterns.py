@@ -38,7 +38,6 @@ class _Range:
     tail: str
 
     def pattern(self, values: Sequence[str]) -> str:
-        """Return the pattern for consecutive values of this range."""
         if len(values) == 1:
             return self.head + values[0] + self.tail
         step = f":{self.step}" if self.step != 1 else ""
@@ -56,7 +55,6 @@ def expand(pattern: str) -> tuple[str, ...]:
 
 
 def has_port(pattern: str) -> bool:
-    """Return whether the pattern ends in a port."""
     return bool(_split_port(pattern)[2])
 
 

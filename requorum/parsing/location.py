@@ -30,12 +30,10 @@ class S3Url:
 
     @property
     def name(self) -> str:
-        """The last component of the key."""
         return self.key.rpartition("/")[2]
 
     @property
     def parent(self) -> S3Url:
-        """The URL without the last component of the key."""
         return S3Url(self.bucket, self.key.rpartition("/")[0])
 
 

@@ -67,5 +67,4 @@ def volumes_of(root: yaml.Node, container: yaml.Node, path: str) -> tuple[tuple[
 
 
 def unexpected(path: str, node: yaml.Node, expected: str, found: str) -> ManifestError:
-    """Return the error for a node, with its file and line."""
     return ManifestError(f"{path}, line {line_of(node)}: expected {expected}, found {found}")

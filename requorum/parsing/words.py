@@ -24,8 +24,6 @@ class Word:
 
 
 class WordBuilder:
-    """Collects the characters of a word."""
-
     def __init__(self, start: int) -> None:
         self.start = start
         self.value = ""
@@ -37,7 +35,6 @@ class WordBuilder:
         self.spans += [(start, end)] * len(characters)
 
     def build(self, text: str, end: int) -> Word:
-        """Return the word, which ends at `end`."""
         return Word(self.value, self.start, end, line_at(text, self.start), tuple(self.spans))
 
 
@@ -68,6 +65,5 @@ def splice(text: str, word: Word, value: str) -> str:
 
 
 def common_length(one: str, other: str) -> int:
-    """Return the length of the beginning that two texts have in common."""
     shorter = min(len(one), len(other))
     return next((at for at in range(shorter) if one[at] != other[at]), shorter)

@@ -21,7 +21,6 @@ class SaveOriginal(ClientChange):
     source: str
 
     def describe(self) -> str:
-        """Return the equivalent command."""
         return f"cp -a {self.source} {self.client.original_path}"
 
     def test(self) -> str:
@@ -29,11 +28,9 @@ class SaveOriginal(ClientChange):
         return f"[ -f {self.client.original_path} ]"
 
     def act(self) -> str:
-        """Copy the file atomically."""
         return atomic_copy(self.source, self.client.original_path)
 
     def after(self, facts: Facts) -> Facts:
-        """Return the facts with the saved original."""
         state = self.client.of(facts)
         return with_clients(facts, replace(state, original=state.config)) if state and not state.original else facts
 
@@ -83,7 +80,6 @@ def record_pending_restart(host: str, client: ClientState, process: str, text: s
 
 
 def remove_saved_original(host: str, client: ClientState) -> list[Change]:
-    """Return the change that removes the saved original, if there is one."""
     return [RemoveFile(host, client.original_path)] if client.original else []
 
 

@@ -13,8 +13,6 @@ from requorum.request import UndeleteRequest
 
 
 class Advice:
-    """Advice for the recovery of a cluster."""
-
     naming = "with `--restore`"
     """Completes "name a snapshot"."""
     without_data = "Restore a snapshot with `--restore`, and without `--to-revision`."
@@ -28,7 +26,6 @@ class Advice:
         return invocation.command("recovery", restore=restore, to_revision=str(revision or ""), adding=adding)
 
     def keeping(self, member: str, revision: int | None) -> str:
-        """Return the command that keeps the keys of one member, although others differ."""
         return invocation.command("recovery", adding=Decisions(survivor=member))
 
 
@@ -50,7 +47,6 @@ class PathAdvice(Advice):
         return invocation.subcommand(invocation.join(["salvage", *self._arguments, *options]))
 
     def keeping(self, member: str, revision: int | None) -> str:
-        """Return the command that keeps the keys of one input, although others differ."""
         return f"{self.command(revision)} {shlex.quote(f'--prefer={member}')}"
 
 

@@ -24,8 +24,6 @@ _LIMIT, _SHOWN = 50_000, 10
 
 @dataclass(frozen=True, eq=False)
 class Copy:
-    """A readable database."""
-
     label: str
     image: Image
     member: int | str
@@ -46,11 +44,9 @@ class Disagreement:
 
     @property
     def names(self) -> list[str]:
-        """The keys as printable text."""
         return [printable(key.decode(errors="backslashreplace")) for key in self.keys]
 
     def describe(self) -> str:
-        """Return a sentence with the number of keys and the first of them."""
         count = len(self.keys)
         keys = f"{'at least ' * (count >= _LIMIT)}{plural(count, 'key', grouped=True)}"
         listed = ", ".join(self.names[:_SHOWN]) + " and others" * (count > _SHOWN)

@@ -61,7 +61,6 @@ class Base:
 
     @classmethod
     def of(cls, snapshot: Snapshot) -> Base:
-        """Return the base for a verified snapshot."""
         return cls(snapshot.label, snapshot.consistent_index, snapshot.revision, snapshot.member_ids, None, snapshot)
 
     def with_summary(self, db: Db) -> Base:

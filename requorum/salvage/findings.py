@@ -62,7 +62,6 @@ def describe_losses(
 
 
 def describe_damage(log: ClusterLog, bases: Sequence[Base], mismatches: Mapping[Base, str]) -> list[str]:
-    """Return a sentence for each file that is damaged or was left out."""
     applied = {base.source: base.index for base in bases}
     stopped = [wal for wal in log.members if not wal.member.is_serving]
     clauses = {wal.label: wal.remains.find_damage(applied.get(f"{wal.snap_label}/db", 0)) for wal in stopped}
@@ -81,7 +80,6 @@ def describe_unread(sources: Sequence[str]) -> list[str]:
 
 
 def describe_ambiguity(revision: int) -> str:
-    """Return the note that a revision's number may also mean one of an older history."""
     return (
         f"This is revision {revision} of the present cluster. The data from before its restore may have a different "
         f"revision {revision}. To select that one, add `--restore` with an earlier snapshot of that data."
@@ -89,7 +87,6 @@ def describe_ambiguity(revision: int) -> str:
 
 
 def explain_unlinked(base: Base, log: ClusterLog, mismatch: str) -> Problem:
-    """Return why the members' WALs do not continue a base."""
     if mismatch:
         return Problem("wal-other-history", "", mismatch)
     if not log.current:
@@ -146,7 +143,6 @@ def offer(
 
 
 def offer_instead(what: str, revision: int, key_count: int, command: str) -> str:
-    """Return the choice that was not taken, with its command."""
     keys = plural(key_count, "key", grouped=True)
     return lines(f"The other choice is {what}, with {keys} at revision {revision}:", f"  {command}")
 

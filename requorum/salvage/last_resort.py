@@ -43,7 +43,6 @@ def plan_from(provider: Provider, backups: Sequence[Base]) -> Rescue:
 
 
 def failure(error: DataError, advice: Advice) -> SnapshotError:
-    """Return the refusal for files from which nothing can be rescued."""
     remedy = f"If you have a snapshot of this cluster, name it {advice.naming}, without `--rescue`."
     return SnapshotError(Problem("nothing-to-rescue", "", f"No keys can be rescued: {error}.", remedy))
 

@@ -55,8 +55,6 @@ def find_etcd(program: str, advice: Advice) -> LocalSandbox | None:
 
 
 class LocalSandbox(Sandbox):
-    """An etcd program on this machine."""
-
     def __init__(self, program: str, version: str, advice: Advice) -> None:
         super().__init__("", version, advice)
         self.program = program

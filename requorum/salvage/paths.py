@@ -61,7 +61,6 @@ class PathProvider:
         return len(voters) or None, [wal for node, wal in by_id.items() if node in voters]
 
     def close(self) -> None:
-        """Close the files, and remove any copies."""
         self._cleanup.close()
 
     def _read_voters(self, log: ClusterLog) -> set[int]:

@@ -11,8 +11,6 @@ from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 
 class Provider(Protocol):
-    """The databases and WALs of one cluster."""
-
     members: Sequence[Member]
     bases: Bases
     wals: Wals

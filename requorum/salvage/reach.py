@@ -73,8 +73,6 @@ def may_continue(base: Base, stretch: Stretch) -> bool:
 
 
 class Linker:
-    """Links bases to stretches, and remembers the results."""
-
     def __init__(self, bases: Bases, wals: Wals, version: str) -> None:
         self._bases, self._wals, self._version = bases, wals, version
         self._timelines: dict[tuple[Base, str, int, bool], Timeline] = {}

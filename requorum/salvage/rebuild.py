@@ -43,8 +43,6 @@ def open_sources(inputs: Sequence[Input], advice: Advice, version: str = "", pre
 
 @dataclass(frozen=True)
 class Rebuilt:
-    """The result of a salvage."""
-
     chosen: Replay
     database: Snapshot
     """The base itself, or a temporary file. It has no alarms."""
@@ -86,7 +84,6 @@ def rebuild(
 
 
 def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path) -> Rebuilt:
-    """Replay the entries if they change anything, clear the alarms, and try the result."""
     notes = list(chosen.notes)
     if chosen.base and not any(map(may_change_data, chosen.entries)):
         result = chosen.base
@@ -130,7 +127,6 @@ def find_quota(result: Snapshot, alarms: Collection[str]) -> int:
 
 
 def describe_alarms(alarms: Collection[str], quota: int) -> list[str]:
-    """Return what was cleared, and what the operator must do about its cause."""
     notes = [f"The data had a {kind} alarm, which makes etcd refuse writes. It was cleared." for kind in sorted(alarms)]
     if "CORRUPT" in alarms:
         notes.append(

@@ -87,7 +87,6 @@ class Sandbox(ABC):
         return () < release_of(self.version) < release_of(release)
 
     def check_release(self, wrote: str) -> list[Problem]:
-        """Return a problem if this etcd is older than the release that wrote the data."""
         summary = (
             f"etcd {wrote} wrote this data, but the WAL would be replayed with etcd {self.version}. "
             "An older release silently drops what it does not know, such as passwords."
@@ -98,7 +97,6 @@ class Sandbox(ABC):
         return [Problem("snapshot-too-new", self._host, summary, remedy)] if self.is_older_than(wrote) else []
 
     def check_result(self, result: Snapshot, revision: int, key_count: int | None) -> list[Problem]:
-        """Return a problem if the result of a replay differs from the prediction."""
         if result.revision == revision and key_count in (None, result.key_count):
             return []
         keys = "" if key_count is None else f" with {key_count} keys"

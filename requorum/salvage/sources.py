@@ -76,7 +76,6 @@ class Replay:
 
     @property
     def may_lose(self) -> bool:
-        """Whether the result may lack an acknowledged write."""
         return bool(self.losses)
 
 
@@ -100,7 +99,6 @@ class Sources:
         """The highest revision that the files allow clients to have seen. `choose` raises it."""
 
     def close(self) -> None:
-        """Remove the copies."""
         self._cleanup.close()
         self.provider.close()
 
@@ -236,7 +234,6 @@ class Sources:
         return [*dict.fromkeys(filter(None, faults)), *self._describe_unread()]
 
     def describe_damage(self) -> list[str]:
-        """Return a sentence for each file that has been found damaged, or of another history."""
         log = self._wals.read()
         strangers = [f"The WAL {wal.label} belongs to another history, and is not used." for wal in log.strangers]
         return findings.describe_damage(log, self._known(), self._linker.mismatches) + strangers

@@ -21,8 +21,6 @@ _STRETCHES = 20
 
 @dataclass(eq=False)
 class Wal:
-    """A directory with WAL segments."""
-
     member: Member
     path: str
     label: str
@@ -46,7 +44,6 @@ class Wal:
 
     @property
     def modified(self) -> float:
-        """When it was last written to."""
         return max(self.segments.values())
 
 
@@ -70,8 +67,6 @@ class ClusterLog:
 
 
 class Wals(ABC):
-    """The WALs that a provider has."""
-
     def __init__(self, members: Sequence[Member]) -> None:
         self._members = members
 
@@ -95,7 +90,6 @@ class Wals(ABC):
         return log
 
     def holders_of(self, stretch: Stretch) -> list[Wal]:
-        """Return the WALs that have some of a stretch's entries."""
         return [wal for wal in self._found if wal.label in stretch.holders]
 
     @property

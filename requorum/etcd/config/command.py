@@ -24,7 +24,6 @@ class Slot(NamedTuple):
     """The text to insert, with the fields `variable`, `setting` and `value`."""
 
     def fill(self, variable: str, setting: str, value: str) -> Splice:
-        """Return the insertion of one setting."""
         return Splice(self.span, self.template.format(variable=variable, setting=setting, value=value))
 
 
@@ -74,8 +73,6 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A program that is about to be run."""
-
     words: tuple[Traced, ...]
     environment: Mapping[str, Value]
     directory: str
@@ -84,16 +81,13 @@ class Command:
 
     @property
     def program(self) -> str:
-        """The program's name without its directory."""
         return posixpath.basename(plain(self.words[0])) if self.words else ""
 
     @property
     def is_etcd(self) -> bool:
-        """Whether the program is etcd, possibly with a version in its name."""
         return bool(_ETCD.fullmatch(self.program))
 
     def resolve(self, path: str) -> str:
-        """Return the absolute form of a path."""
         return posixpath.normpath(posixpath.join(self.directory, path))
 
 
@@ -146,12 +140,10 @@ class Files:
         return {key: Value(of_word(path, one), slot) for key, one in found.items() if one.is_known}
 
     def where(self, text: Traced) -> str:
-        """Return the file and line of a text, for a message."""
         span = origin(text)
         return f"{span.path}, line {line_of(span, self.texts)}" if span else "The unit"
 
     def computed(self, text: Traced, what: str) -> ConfigError:
-        """Return the error for a value that cannot be known without running a script."""
         return ConfigError(
             f"{self.where(text)}: {what} is computed when etcd starts, by systemd, by a command or under a condition. "
             "Requorum does not run scripts, so it cannot determine the value."

@@ -36,7 +36,6 @@ def is_single_file(conf: EtcdConfig) -> bool:
 
 
 def checksums(conf: EtcdConfig) -> dict[str, str]:
-    """Return the SHA-256 of each file with settings, by path."""
     return {
         path: hashlib.sha256(text.encode("utf-8", "surrogateescape")).hexdigest() for path, text in conf.texts.items()
     }

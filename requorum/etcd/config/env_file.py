@@ -38,7 +38,6 @@ def with_force(text: str) -> str:
 
 
 def without_force(text: str) -> str:
-    """Undo `with_force`, if it was applied."""
     if not text.startswith(FORCE_LINES):
         return text
     return re.sub(f"^{SUSPENDED}", "", text.removeprefix(FORCE_LINES), flags=re.MULTILINE)
@@ -54,7 +53,6 @@ class EnvFile:
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The one file."""
         return (self.path,)
 
     required = paths
@@ -64,7 +62,6 @@ class EnvFile:
         return replace(self, dialect=dialect)
 
     def spell(self, setting: str) -> str:
-        """Return the variable of a setting."""
         return variable_of(setting)
 
     def needs_reload(self, path: str) -> bool:

@@ -52,8 +52,6 @@ _UNKNOWN = "\0"
 
 @dataclass(frozen=True, slots=True)
 class _Written:
-    """One setting in the manifest."""
-
     value: str
     spelling: str
     node: yaml.Node | None
@@ -103,7 +101,6 @@ class ManifestSource:
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The one file."""
         return (self.path,)
 
     required = paths
@@ -113,7 +110,6 @@ class ManifestSource:
         return replace(self, version=version)
 
     def spell(self, setting: str) -> str:
-        """Return the flag of a setting."""
         return f"--{setting}"
 
     def needs_reload(self, path: str) -> bool:
@@ -191,7 +187,6 @@ def with_force(text: str, path: str = "The manifest") -> str:
 
 
 def without_force(text: str) -> str:
-    """Undo `with_force`, if it was applied."""
     return _FORCE_LINES.sub("", text)
 
 

@@ -363,7 +363,6 @@ def parse_hosts(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
 
 
 def variable_of(setting: str) -> str:
-    """Return the environment variable of a setting."""
     return "ETCD_" + setting.upper().replace("-", "_")
 
 

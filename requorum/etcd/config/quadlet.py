@@ -22,7 +22,6 @@ DIRECTORIES = ("/run/containers/systemd", "/etc/containers/systemd", "/usr/share
 
 
 def is_container_file(path: str) -> bool:
-    """Return whether a file is Quadlet's definition of a container."""
     return path.endswith(".container")
 
 

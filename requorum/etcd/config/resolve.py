@@ -50,7 +50,6 @@ class Start:
 
     @property
     def values(self) -> dict[str, str]:
-        """The settings without their origins."""
         return {name: plain(value.text) for name, value in self.settings.items()}
 
     @property

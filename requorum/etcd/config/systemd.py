@@ -34,8 +34,6 @@ _UNPREDICTABLE = (
 
 
 class Account(NamedTuple):
-    """An entry of a host's user database."""
-
     name: str
     uid: str
     home: str
@@ -117,7 +115,6 @@ class Service:
         return {f"{self._specifiers['d']}/{name}": path for name, _, path in loaded if path.startswith("/")}
 
     def _words(self, name: str) -> list[str]:
-        """Return the words of all directives of a name that takes a list."""
         texts = (plain(self._text(one.path, one)) for one in self.directives(name))
         return [word.value for text in texts for word in unit_file.split_variable(text)]
 

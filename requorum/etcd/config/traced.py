@@ -17,8 +17,6 @@ UNKNOWN = "\0"
 
 
 class Span(NamedTuple):
-    """A range of characters in a file."""
-
     path: str
     start: int
     end: int
@@ -146,7 +144,6 @@ def join(parts: Iterable[Span | str], texts: Mapping[str, str]) -> str:
 
 
 def spliced(texts: Mapping[str, str], splices: Sequence[Splice]) -> dict[str, str]:
-    """Return the contents of all files after the splices."""
     return {path: join(pieces(Span(path, 0, len(text)), splices), texts) for path, text in texts.items()}
 
 

@@ -91,7 +91,6 @@ class UnitSource:
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The unit's files and the files that they load."""
         return self.used or self.operator_files
 
     @property
@@ -175,7 +174,6 @@ class UnitSource:
         return path in self.unit_files
 
     def spell(self, setting: str) -> str:
-        """Return the name that a setting would have next to the others."""
         if self.style == "yaml":
             return yaml_file.key_of(setting)
         return f"--{setting}" if self.style == "flag" else variable_of(setting)

@@ -47,7 +47,6 @@ class Overlay:
 
 
 def last_drop_in(unit: str) -> str:
-    """Return the path of the second drop-in."""
     return f"/run/systemd/system/{unit}.d/zzz-requorum-force.conf"
 
 

@@ -54,7 +54,6 @@ class AuthStore:
     roles: Mapping[str, tuple[Permission, ...]] = field(repr=False, hash=False)
 
     def is_root(self, user: str) -> bool:
-        """Return whether a user exists and has the role root."""
         return user in self.users and ROOT in self.users[user].roles
 
     def is_permitted(self, user: str, kind: int, key: bytes, end: bytes = b"") -> bool:
@@ -98,7 +97,6 @@ def read_permission(data: bytes) -> Permission:
 
 
 def name_in(message: Message, tag: int) -> str:
-    """Return the name of a user or role in a field of a message."""
     return _name(message.bytes(tag))
 
 

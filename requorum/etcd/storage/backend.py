@@ -30,8 +30,6 @@ ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 @dataclass(frozen=True, slots=True)
 class DbMember:
-    """A member as recorded in the database."""
-
     id: int
     name: str
     peer_urls: tuple[str, ...]
@@ -49,8 +47,6 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class Db:
-    """A summary of the database."""
-
     page_size: int
     txid: int
     consistent_index: int | None
@@ -166,7 +162,6 @@ def read_image(image: Image) -> Db:
 
 
 def buckets_of(root: list[Item]) -> dict[bytes, Bucket]:
-    """Return the buckets among the root bucket's items, by name."""
     return {name: bucket(name, value) for flags, name, value in root if flags & BUCKET}
 
 

@@ -83,7 +83,6 @@ def _meta(head: bytes, at: int) -> Meta | None:
 
 
 def encode_meta(meta: Meta) -> bytes:
-    """Encode a whole meta page."""
     fields = (MAGIC, VERSION, meta.page_size, 0, meta.root, 0, meta.freelist, meta.pages, meta.txid)
     body = _META.pack(*fields, _fnv64a(_META.pack(*fields, 0)[:-8]))
     return (HEADER.pack(meta.txid % 2, META, 0, 0) + body).ljust(meta.page_size, b"\0")
@@ -107,7 +106,6 @@ class Page:
     data: bytes
 
     def children(self) -> list[int]:
-        """Return the numbers of a branch page's children."""
         return [page for _, _, page in self._items(BRANCH_ITEM)]
 
     def separators(self) -> list[bytes]:

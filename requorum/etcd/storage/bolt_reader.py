@@ -135,13 +135,11 @@ class Reader:
 
 
 def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
-    """Yield the items of a bucket in key order, from a complete file."""
     for leaf in leaves(image, meta, one):
         yield from leaf.items()
 
 
 def leaves(image: Image, meta: Meta, one: Bucket, *, backwards: bool = False) -> Iterator[Page]:
-    """Yield the leaf pages of a bucket in key order, from a complete file."""
     return (found for found in walk(image, meta, one, backwards=backwards) if found.is_leaf)
 
 

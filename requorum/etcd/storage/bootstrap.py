@@ -102,7 +102,6 @@ class BootstrapDetector:
     """The indexes of all such deletions, including those of earlier recoveries."""
 
     def visit(self, index: int, term: int, kind: int, data: bytes) -> None:
-        """Process the next entry."""
         if not kind and data.startswith(OWN_REQUEST):  # An old peer may have another entry here, so it is no sample.
             self.removal_index, self.wrote = self.removal_index or index, True
             self.own_entries.add(index)

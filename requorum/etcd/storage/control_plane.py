@@ -59,7 +59,6 @@ class UserWrites:
     """A control plane has written at least one of its own objects."""
 
     def visit(self, index: int, kind: int, data: bytes) -> None:
-        """Process the next entry."""
         if kind or len(self.keys) >= SHOWN:
             return
         try:

@@ -28,8 +28,6 @@ SHOWN = 5
 
 @dataclass(frozen=True)
 class Prediction:
-    """The predicted keys at a revision."""
-
     revision: int
     keys: Mapping[bytes, Key] = field(repr=False, compare=False)
     needs_login: bool = field(default=False, compare=False)
@@ -37,7 +35,6 @@ class Prediction:
 
     @cached_property
     def sha256(self) -> str:
-        """A checksum of the keys, for reports and comparisons."""
         digest = hashlib.sha256()
         for name in sorted(self.keys):
             digest.update(repr((name, self.keys[name])).encode())

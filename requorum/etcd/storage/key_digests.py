@@ -30,7 +30,6 @@ class KeyDigests:
 
 
 def digest(value: bytes) -> bytes:
-    """Return what stands for a value."""
     return hashlib.blake2b(value, digest_size=16).digest()
 
 

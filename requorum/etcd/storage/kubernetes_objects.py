@@ -108,7 +108,6 @@ class Links:
 
     @classmethod
     def unpack(cls, packed: bytes) -> Links:
-        """Undo `pack`."""
         uid, *owners = [packed[at : at + _DIGEST] for at in range(1, len(packed), _DIGEST)] or [b""]
         return cls(uid, tuple(owners), bool(packed[0]))
 

@@ -55,8 +55,6 @@ def order_keys(values: Mapping[bytes, bytes], *, is_collector_stopped: bool) -> 
 
 
 class OwnerGraph:
-    """Stored objects, and which of them own which."""
-
     def __init__(self, values: Mapping[bytes, bytes]) -> None:
         self.objects = {key: read_object(value) for key, value in values.items()}
         """None for a value that cannot be read."""

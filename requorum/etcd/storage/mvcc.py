@@ -71,7 +71,6 @@ class Keyspace:
                 self.values[name] = value
 
     def keys_of(self, lease: int) -> list[bytes]:
-        """Return the keys that are attached to a lease."""
         if self._attached is None:
             self._attached = {}
             for name, key in self.keys.items():
@@ -126,7 +125,6 @@ class Keyspace:
         return not put.lease or put.lease in self.leases
 
     def _put(self, put: Put) -> None:
-        """Write a key at the current revision."""
         old = self.keys.get(put.key)
         lease = old.lease if put.keeps_lease and old else put.lease
         created, version = (old.created, old.version + 1) if old else (self.revision, 1)

@@ -48,7 +48,6 @@ class PatroniCluster:
 
     @property
     def label(self) -> str:
-        """The prefix, for messages."""
         return repr(self.prefix)[2:-1] + " (v2)" * self.is_v2
 
     @property

@@ -69,8 +69,6 @@ class Gate:
 
 @dataclass(frozen=True)
 class _Check:
-    """The permissions of one sender."""
-
     store: Keyspace
     auth: AuthStore
     etcd: Capabilities

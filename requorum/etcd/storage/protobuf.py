@@ -27,8 +27,6 @@ def varint(buffer: bytes, at: int) -> tuple[int, int]:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """The fields of a message, by field number."""
-
     numbers: dict[int, int] = field(default_factory=dict)
     """The last value of each varint field."""
     repeated: dict[int, list[bytes]] = field(default_factory=dict)
@@ -46,7 +44,6 @@ class Message:
 
 @lru_cache(maxsize=4096)  # Tags, sizes and revisions repeat from one record to the next.
 def as_varint(value: int) -> bytes:
-    """Encode a non-negative number as a varint."""
     out = bytearray()
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)
@@ -55,7 +52,6 @@ def as_varint(value: int) -> bytes:
 
 
 def encode_field(tag: int, value: int | bytes) -> bytes:
-    """Encode one field of a message."""
     if isinstance(value, int):
         return as_varint(tag << 3) + as_varint(value)
     return as_varint(tag << 3 | BYTES) + as_varint(len(value)) + value

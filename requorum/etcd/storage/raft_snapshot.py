@@ -33,7 +33,6 @@ class ConfState:
 
     @property
     def ids(self) -> frozenset[int]:
-        """The IDs of all members."""
         return self.voters | self.learners
 
 
@@ -56,7 +55,6 @@ def newest(output: str, settled: int) -> ConfState | None:
 
 
 def file_name(term: int, index: int) -> str:
-    """Return the name of a snapshot's file."""
     return f"{term:016x}-{index:016x}.snap"
 
 

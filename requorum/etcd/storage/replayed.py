@@ -119,8 +119,6 @@ class PendingWrites:
 
 @dataclass(frozen=True)
 class ExpectedState:
-    """The expected result of committing a WAL."""
-
     sha256: str
     """The checksum of the records in the newest segment."""
     prediction: PendingWrites | Prediction

@@ -71,23 +71,17 @@ class Txn:
 
 @dataclass(frozen=True, slots=True)
 class Compact:
-    """A compaction of the history before a revision."""
-
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The grant of a lease with a TTL in seconds."""
-
     lease: int
     seconds: int
 
 
 @dataclass(frozen=True, slots=True)
 class Revoke:
-    """The revocation of a lease, which deletes its keys."""
-
     lease: int
 
 

@@ -30,8 +30,6 @@ _WORD = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """The keys that one revision deleted."""
-
     revision: int
     keys: tuple[bytes, ...] = field(repr=False)
     created: int
@@ -77,7 +75,6 @@ class Timeline:
 
     @property
     def last_revision(self) -> int:
-        """The revision after the last entry."""
         return self.base_revision + len(self.indexes) - 1
 
     def __contains__(self, revision: int) -> bool:
@@ -92,7 +89,6 @@ class Timeline:
         return self._of_entry(self.terms, revision)
 
     def keys_at(self, revision: int) -> int:
-        """Return how many keys exist at a revision."""
         return self.key_counts[self._position(revision)]
 
     def _of_entry(self, values: Sequence[int], revision: int) -> int:

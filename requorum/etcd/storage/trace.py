@@ -154,7 +154,6 @@ class Trace:
         return puts
 
     def _note(self, request: Request) -> None:
-        """Remember what a request means for the entries before it."""
         if isinstance(request, Grant | Revoke):
             self._changed_leases.add(request.lease)
         elif isinstance(request, SetAlarm):

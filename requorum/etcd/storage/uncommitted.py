@@ -64,7 +64,6 @@ class Tail:
 
     @property
     def count(self) -> int:
-        """The number of entries."""
         return self.last - self.first + 1
 
     @property
@@ -75,7 +74,6 @@ class Tail:
 
     @property
     def description(self) -> str:
-        """The summary in one line."""
         if not self.count:
             return "no WAL entries"
         which = f"{self.first}" if self.count == 1 else f"{self.first} to {self.last}"
@@ -89,7 +87,6 @@ class Tail:
 
 
 def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable[ConfChange]) -> Tail:
-    """Summarize the entries above an index."""
     kinds: Counter[str] = Counter()
     named: dict[str, None] = {}
     seen: set[int] = set()
@@ -139,7 +136,6 @@ def _written_keys(request: Request | Operation) -> Iterable[str]:
 
 
 def _prefix_end(key: bytes) -> bytes:
-    """Return the end of the range of all keys with this prefix."""
     return key[:-1] + bytes([key[-1] + 1]) if key and key[-1] < 0xFF else NO_END
 
 

@@ -32,12 +32,10 @@ class Choice:
 
     @property
     def length(self) -> int:
-        """The length of the options."""
         options = (" --undelete ", self.prefixes), (" --undelete-namespace ", self.namespaces)
         return sum(len(option) + len(one) for option, values in options for one in values)
 
     def adding(self, prefixes: Iterable[bytes], namespaces: Iterable[bytes] = ()) -> Choice:
-        """Return a wider choice."""
         return Choice(
             tuple(dict.fromkeys((*self.prefixes, *prefixes))), self.namespaces.union(namespaces), self.revision
         )

@@ -20,8 +20,6 @@ _PREFIX_BYTES, _MAX_PREFIXES, _SHOWN_PREFIXES = 64, 100_000, 5
 
 
 class Prefix(NamedTuple):
-    """The keys that begin alike."""
-
     text: bytes
     keys: int
     size: int

@@ -86,7 +86,6 @@ def remaining_hosts(inventory: Inventory, survey: Survey, found: Diagnosis) -> s
 
 
 def voter_hosts(inventory: Inventory, survey: Survey, members: Collection[Member]) -> set[str]:
-    """Return the hosts of the voting members."""
     return {name for m in members if not m.is_learner and (name := host_of(m, inventory, survey))}
 
 
@@ -239,7 +238,6 @@ def original_record(file: AnsibleFile, recovery: str, copy: str, out: tuple[str,
 
 
 def edit_obstacles(inventory: Inventory, file: AnsibleFile, leaving: Collection[str]) -> list[str]:
-    """Return the reasons why these hosts cannot be removed from [etcd] unambiguously."""
     if not file.editable:
         return [file.error] if file.error else []
     present = Ansible(file.path, file.text)
@@ -283,7 +281,6 @@ def manual_edit_reason(file: AnsibleFile) -> str:
 def edit_notes(
     inventory: Inventory, file: AnsibleFile, leaving: Collection[str], joiners: Collection[str]
 ) -> list[str]:
-    """Return what the operator should know before the file is edited."""
     present = Ansible(file.path, file.text)
     found = match_hosts(inventory, present, file.known)
     gone = taken_out(inventory, file)

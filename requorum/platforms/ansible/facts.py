@@ -46,7 +46,6 @@ class Original:
     """The entry that an earlier recovery had moved to the top."""
 
     def text(self) -> str:
-        """Return the record as JSON."""
         return json.dumps(asdict(self), indent=2) + "\n"
 
 
@@ -64,8 +63,6 @@ def parse_record(text: str) -> Original:
 
 @dataclass(frozen=True)
 class AnsibleFile:
-    """An Ansible inventory file."""
-
     path: Path
     text: str = field(default="", repr=False)
     mode: str = ""
@@ -85,12 +82,10 @@ class AnsibleFile:
 
     @property
     def sha256(self) -> str:
-        """The checksum of the content."""
         return hashlib.sha256(self.text.encode("utf-8", "surrogateescape")).hexdigest()
 
     @property
     def editable(self) -> bool:
-        """Requorum can edit the file."""
         return not self.error and not self.manual_reason
 
 

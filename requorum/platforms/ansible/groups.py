@@ -44,8 +44,6 @@ class Entry:
 
 @dataclass
 class Groups:
-    """A parsed inventory: the hosts of every group in file order, and the child groups."""
-
     text: str
     entries: list[Entry] = field(default_factory=list)
     children: dict[str, list[str]] = field(default_factory=dict)
@@ -75,7 +73,6 @@ class Groups:
         return group in self.headers or bool(self.of(group)) or group in self.children
 
     def groups_of(self, host: str) -> tuple[str, ...]:
-        """Return the groups that list a host directly."""
         return tuple(dict.fromkeys(entry.group for entry in self.entries if host in entry.hosts))
 
     def variables(self, host: str) -> dict[str, set[str]]:

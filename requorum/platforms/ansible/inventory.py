@@ -24,8 +24,6 @@ Parse = Callable[[str], Groups]
 
 
 class Inventory:
-    """A parsed inventory file. Its name and content determine the format."""
-
     def __init__(self, path: PurePath, text: str) -> None:
         """Raises MalformedError if Ansible cannot read the file, NotEditableError if it cannot be edited by line."""
         if text.startswith("\ufeff"):
@@ -36,7 +34,6 @@ class Inventory:
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        """The hosts that are directly in [etcd], in file order."""
         return self.groups.hosts(GROUP)
 
     def without(self, out: Collection[str]) -> str:

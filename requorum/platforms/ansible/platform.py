@@ -22,19 +22,16 @@ class AnsiblePlatform(Platform[Run]):
     name: ClassVar[str] = "ansible"
 
     def read_local(self, run: Run) -> AnsibleFile | None:
-        """Read the file that `ansible_inventory` refers to, if it is set."""
         if not run.inventory.ansible_inventory:
             return None
         file = read(run.inventory.ansible_inventory, run.folder.parent)
         return replace(file, known=host_addresses(run.inventory, run.survey))
 
     def amend_diagnosis(self, run: Run, diagnosis: Diagnosis) -> Diagnosis:
-        """Make a healthy cluster unfinished if a member has not been added back to the group."""
         file = surveyed_file(run)
         return edits.add_pending_edits(run.inventory, file, diagnosis) if file else diagnosis
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
-        """Return which hosts leave the group and which return to it."""
         file = surveyed_file(run)
         if file is None:
             return []
@@ -57,5 +54,4 @@ class AnsiblePlatform(Platform[Run]):
         return [("Ansible", line) for line in lines]
 
     def rollback_obstacles(self, run: Run) -> list[Problem]:
-        """Return a problem if the group has to be restored and cannot be."""
         return AnsibleGroup(run).rollback_obstacles() if surveyed_file(run) else []

@@ -63,8 +63,6 @@ def _root(text: str) -> yaml.Node | None:
 
 
 class _Reader:
-    """Collect the groups recursively."""
-
     def __init__(self, groups: Groups, lines: list[str]) -> None:
         self.groups, self._lines = groups, lines
 

@@ -33,8 +33,6 @@ class FlanneldConfError(FileContentError):
 
 @dataclass(frozen=True, slots=True)
 class FlanneldConf:
-    """The content of the file, and the settings with which flanneld connects to etcd."""
-
     text: str = dataclasses.field(repr=False)
     field: str
     """The variable from which flanneld takes its endpoints."""
@@ -48,11 +46,9 @@ class FlanneldConf:
 
     @property
     def lists(self) -> tuple[FlanneldConf, ...]:
-        """The endpoint lists in the file. There is exactly one."""
         return (self,)
 
     def line_of(self, url: str) -> int:
-        """Return the line on which a URL is written."""
         return self.line
 
     def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:

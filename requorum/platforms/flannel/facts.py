@@ -111,8 +111,6 @@ class Lease:
 
 @dataclass(frozen=True)
 class Flannel(ClientState):
-    """The state of Flannel on one host."""
-
     name: ClassVar[str] = "flannel"
     role: ClassVar[str] = "flannel"
     path: ClassVar[str] = PATH
@@ -140,18 +138,15 @@ class Flannel(ClientState):
 
     @staticmethod
     def parse_config(text: str) -> FlanneldConf | None:
-        """Parse /etc/sysconfig/flanneld."""
         return flanneld_conf.parse(text)
 
     @property
     def summary(self) -> tuple[str, str]:
-        """The state of flanneld and its endpoints."""
         unused = "" if self.in_use else "; it is not in use here and is left as it is"
         return "Flannel", f"flanneld is {self.active} and lists {', '.join(self.config.urls)}{unused}"
 
     @property
     def restart_advice(self) -> str:
-        """How to restart flanneld and, if necessary, Docker."""
         return BY_HAND
 
     @property
@@ -174,7 +169,6 @@ class Flannel(ClientState):
 
     @property
     def saved_files(self) -> tuple[str, ...]:
-        """The file of saved leases, if there is one."""
         return () if self.saved_leases is None else (LEASES,)
 
     def with_file(self, path: str, text: str | None) -> Flannel:
@@ -268,7 +262,6 @@ def parse_keys(output: str) -> tuple[str, tuple[Lease, ...]]:
 
 
 def format_leases(leases: Iterable[Lease]) -> str:
-    """Return the content of the LEASES file."""
     return json.dumps([asdict(one) for one in leases], indent=1) + "\n"
 
 

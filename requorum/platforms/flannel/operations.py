@@ -62,17 +62,14 @@ def restart(facts: AnyFacts) -> list[Change]:
 
 
 def cancel_restart(facts: AnyFacts) -> list[Change]:
-    """Clear a pending restart without restarting flanneld."""
     return [RemoveFile(facts.name, RESTART_PENDING)] if flannel_of(facts).pending_restarts else []
 
 
 def remove_saved_leases(facts: AnyFacts) -> list[Change]:
-    """Remove the saved leases, once they have been compared with those in etcd."""
     return [RemoveFile(facts.name, LEASES)] if flannel_of(facts).saved_leases is not None else []
 
 
 def remove_original(facts: AnyFacts, *, whole: bool) -> list[Change]:
-    """Remove the saved original if the cluster is at full membership (`whole`)."""
     return remove_saved_original(facts.name, flannel_of(facts)) if whole else []
 
 

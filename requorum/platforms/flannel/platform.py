@@ -25,11 +25,9 @@ class FlannelPlatform(Platform[Run]):
         return COMMAND
 
     def parse(self, output: str, known: ClientState | None) -> Flannel | None:
-        """Parse the command's output. It is always complete, so `known` is not needed."""
         return parse(output)
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
-        """Return the hosts on which a recovery edits and restarts Flannel."""
         hosts = () if run.mode == "abort" else run.hosts(Flannel.role)
         text = (
             f"{', '.join(hosts)}: The endpoints will be edited, and flanneld restarted, one host at a time. "
@@ -49,7 +47,6 @@ class FlannelPlatform(Platform[Run]):
         return [_describe_lost_network(flannel_of(facts)) for facts in configs.values()]
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
-        """Return the changes that restore Flannel on a host."""
         return operations.roll_back(facts, restarts=restarts)
 
 

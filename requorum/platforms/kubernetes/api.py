@@ -92,8 +92,6 @@ If an admission webhook refuses it, an empty webhook configuration takes its pla
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """The state of a leader election."""
-
     holder: str
     """HOST_UUID; empty if the lease is free or could not be read."""
     renewed: str

@@ -71,8 +71,6 @@ done"""
 
 @dataclass(frozen=True)
 class RestoreManifests(ClientChange):
-    """Move parked manifests back into the kubelet's directory."""
-
     components: tuple[str, ...]
 
     def describe(self) -> str:
@@ -130,8 +128,6 @@ systemctl is-active -q {KUBELET} && appears {_NOTICE_SECONDS} && return
 
 @dataclass(frozen=True)
 class EditServers(EditFile):
-    """Edit `--etcd-servers` in the API server's parked manifest."""
-
     def describe(self) -> str:
         """Return the new value. A diff would redact it like every other argument."""
         edited = manifest.parse(self.content)

@@ -50,7 +50,6 @@ def restart_command(component: str) -> str:
 
 
 def log_command(component: str) -> str:
-    """Return a command that shows a component's log without the API."""
     return f"tail /var/log/pods/kube-system_{component}-*/*/*.log"
 
 
@@ -144,12 +143,10 @@ class ControlPlaneHost(ClientState):
 
     @staticmethod
     def parse_config(text: str) -> ApiManifest | None:
-        """Parse kube-apiserver.yaml."""
         return manifest.parse(text)
 
     @property
     def in_use(self) -> bool:
-        """The API server uses this etcd cluster."""
         return self.is_client
 
     @property
@@ -159,7 +156,6 @@ class ControlPlaneHost(ClientState):
 
     @property
     def summary(self) -> tuple[str, str]:
-        """The state of the API server and its endpoints."""
         state = "is running" if API in self.running else "is not running"
         state = "was stopped by a recovery" if API in self.pending_restarts and API not in self.running else state
         unused = "" if self.in_use else "; that is not this host's member, so it is left as it is"
@@ -167,7 +163,6 @@ class ControlPlaneHost(ClientState):
 
     @property
     def restart_advice(self) -> str:
-        """What follows an edit of the manifest."""
         return f"The kubelet then restarts the API server. Keep no copy of the file in {KUBEADM.directory}."
 
     def with_file(self, path: str, text: str | None) -> ControlPlaneHost:
@@ -175,7 +170,6 @@ class ControlPlaneHost(ClientState):
         return super().with_file(self.path if path == parked_path(API) else path, text)
 
     def stopped(self, components: tuple[str, ...]) -> ControlPlaneHost:
-        """Return the state after these components are stopped."""
         return replace(
             self,
             active=tuple(one for one in self.active if one not in components),
@@ -184,7 +178,6 @@ class ControlPlaneHost(ClientState):
         )
 
     def started(self, components: tuple[str, ...]) -> ControlPlaneHost:
-        """Return the state after these components are started."""
         return replace(
             self,
             active=tuple(one for one in COMPONENTS if one in (*self.active, *components)),

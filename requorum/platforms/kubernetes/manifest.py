@@ -34,8 +34,6 @@ def flag_value(text: str, flag: str, default: str = "") -> str:
 
 @dataclass(frozen=True, slots=True)
 class ApiManifest:
-    """The content of kube-apiserver.yaml and its etcd settings."""
-
     text: str = dataclasses.field(repr=False)
     urls: tuple[str, ...]
     spans: tuple[tuple[int, int], ...]
@@ -44,7 +42,6 @@ class ApiManifest:
 
     @property
     def lists(self) -> tuple[ApiManifest, ...]:
-        """The one list of endpoints."""
         return (self,)
 
     @property
@@ -54,7 +51,6 @@ class ApiManifest:
 
     @property
     def port(self) -> int:
-        """The API server's port."""
         port = flag_value(self.text, "--secure-port")
         return int(port) if port.isdigit() else 6443
 
@@ -71,7 +67,6 @@ class ApiManifest:
 
     @property
     def uneditable(self) -> str:
-        """Why the list cannot be edited; empty if it can."""
         return f"{SERVERS} is given {len(self.spans)} times." if len(self.spans) > 1 else ""
 
     def line_of(self, url: str) -> int:

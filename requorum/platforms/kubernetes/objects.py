@@ -15,8 +15,6 @@ from requorum.facts.shell import CTL
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """A type of object that is compared."""
-
     name: str
     group_path: str
     key: str
@@ -39,8 +37,6 @@ PAGE = 5000
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The objects of one type at one revision."""
-
     revision: int
     count: int
     digest: str

@@ -29,7 +29,6 @@ def stop(facts: AnyFacts) -> list[Change]:
 
 
 def stop_api_server(facts: AnyFacts) -> list[Change]:
-    """Stop the API server on a host, unless it is stopped already."""
     return [StopComponents(facts.name, (API,), GRACE_SECONDS)] if API in control_plane_of(facts).active else []
 
 

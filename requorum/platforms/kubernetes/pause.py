@@ -53,7 +53,6 @@ class Pause:
 
     @property
     def consequence(self) -> str:
-        """What the operator confirms."""
         return (
             f"{', '.join(self.hosts)}: The controller manager will be stopped during the writes, so that its garbage "
             "collector forgets the deletion. That restarts the kubelet. etcd, the API and all other pods keep running. "
@@ -65,7 +64,6 @@ class Pause:
         return [StopComponents(host, (MANAGER,), GRACE_SECONDS) for host in self.hosts]
 
     def restore_manifests(self) -> list[Change]:
-        """Return the changes that let the kubelets start them again."""
         return [RestoreManifests(host, (MANAGER,)) for host in self.hosts]
 
     def start(self, run: Run) -> list[Change]:

@@ -51,11 +51,9 @@ class KubernetesPlatform(Platform[Run]):
             raise UnexpectedOutputError(host, expected=expected, found=output.stderr.strip(), advice=NEEDS_ROOT)
 
     def parse(self, output: str, known: ClientState | None) -> ControlPlaneHost | None:
-        """Parse the command's output. It is always complete, so `known` is not needed."""
         return parse(output)
 
     def notes(self, run: Run) -> list[str]:
-        """Return a note on the hosts that should have an API server, but have no manifest for one."""
         names = _hosts_without_manifest(run)
         text = (
             f"{', '.join(names)}: There is no {manifest_path(API)} with --etcd-servers, so no API server is started or "
@@ -64,7 +62,6 @@ class KubernetesPlatform(Platform[Run]):
         return [text] if names and run.current_diagnosis.verdict is not Verdict.UNDELETE else []
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
-        """Return the hosts on which the control plane is stopped, started or edited."""
         if run.current_diagnosis.verdict is Verdict.UNDELETE:  # That procedure describes its own changes.
             return []
         plane = ControlPlane(run)

@@ -15,8 +15,6 @@ from requorum.facts.shell import CTL
 
 @dataclass(frozen=True, slots=True)
 class Addon:
-    """An API object that lists etcd endpoints."""
-
     name: str
     key: str
     """Its key in etcd, below the API server's prefix."""

@@ -68,14 +68,11 @@ class UrlList:
 
     @property
     def urls(self) -> tuple[str, ...]:
-        """All URLs, in file order."""
         return tuple(url for item in self.items for url in item.urls)
 
 
 @dataclass(frozen=True, slots=True)
 class MasterConfig:
-    """The content of master-config.yaml and its etcd settings."""
-
     text: str = dataclasses.field(repr=False)
     lists: tuple[UrlList, ...]
     overrides: tuple[str, ...]

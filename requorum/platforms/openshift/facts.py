@@ -130,8 +130,6 @@ AGAIN = filtered(_BEGIN + _FILES, _recorded)
 
 @dataclass(frozen=True)
 class Master(ClientState):
-    """The state of one OpenShift master. Its processes are the COMPONENTS."""
-
     name: ClassVar[str] = "master"
     role: ClassVar[str] = "masters"
     path: ClassVar[str] = master_config.PATH
@@ -158,26 +156,21 @@ class Master(ClientState):
 
     @staticmethod
     def parse_config(text: str) -> MasterConfig:
-        """Parse master-config.yaml."""
         return master_config.parse(text)
 
     @property
     def summary(self) -> tuple[str, str]:
-        """The master's endpoints."""
         return "master", f"lists {', '.join(self.config.urls)}"
 
     @property
     def restart_advice(self) -> str:
-        """How to restart both components on this master."""
         commands = "\n  ".join(map(self.restart_command, COMPONENTS))
         return f"Restart the API server and, once it is back, the controllers:\n  {commands}"
 
     def describe_process(self, process: str) -> str:
-        """Return the name of a component for use in a sentence."""
         return "the API server" if process == "api" else "the controllers"
 
     def restart_command(self, component: Component) -> str:
-        """Return the command that restarts a component on this master."""
         unit = next((one for one in self.units if one.endswith(f"-master-{component}.service")), "")
         return f"systemctl restart {unit}" if unit else f"{_SCRIPT} {component}"
 
@@ -203,11 +196,9 @@ class Master(ClientState):
         return facts.advisor.is_run_by_kubelet
 
     def save_snapshot(self, facts: HostFacts, directory: str) -> Change:
-        """Return the change that saves a snapshot through `oc exec`."""
         return SaveSnapshotByOc(facts.name, directory, self.server_url(facts), facts.conf.data_dir)
 
     def remove_partial_snapshot(self, facts: HostFacts) -> Change:
-        """Return the change that removes a partial snapshot from the data directory."""
         return RemoveSnapshotByOc(facts.name, facts.conf.data_dir)
 
 

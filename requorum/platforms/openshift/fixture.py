@@ -72,7 +72,6 @@ _INSPECT_ADDONS = (
 
 
 def uses_oc(facts: AnyFacts) -> bool:
-    """Return whether snapshots on this host are saved through oc."""
     master = Master.of(facts)
     return isinstance(facts, HostFacts) and master is not None and master.saves_snapshots(facts)
 
@@ -313,7 +312,6 @@ class Masters(ClientFixture[Master]):
         return self._query(self._cluster.survivor.name, command, addons.parse, "objects in etcd", _INSPECT)
 
     def _local_oc(self, client: ClientHost) -> str:
-        """Return the shell function that runs oc against this master's own API server."""
         return api.here(self.surveyed(client.name).server_url(client.surveyed))
 
     def _cached_revisions(self, client: ClientHost) -> dict[str, int]:

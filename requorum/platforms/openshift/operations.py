@@ -48,7 +48,6 @@ def set_endpoints(
 
 
 def restart(facts: AnyFacts, component: Component) -> list[Change]:
-    """Restart a component if its restart is pending."""
     master = master_of(facts)
     return [_restart(facts, master, component)] if component in master.pending_restarts else []
 
@@ -59,7 +58,6 @@ def _restart(facts: AnyFacts, master: Master, component: Component) -> Change:
 
 
 def remove_original(facts: AnyFacts, *, whole: bool) -> list[Change]:
-    """Remove the saved original if the cluster is at full membership (`whole`)."""
     return remove_saved_original(facts.name, master_of(facts)) if whole else []
 
 

@@ -24,8 +24,6 @@ from requorum.remote import Output, UnexpectedOutputError
 
 @dataclass(frozen=True)
 class OpenShiftPlatform(Platform[Run]):
-    """The masters that the inventory lists."""
-
     name: ClassVar[str] = Master.name
 
     hosts: frozenset[str]
@@ -60,12 +58,10 @@ class OpenShiftPlatform(Platform[Run]):
         return parse(output, known if isinstance(known, Master) else None)
 
     def notes(self, run: Run) -> list[str]:
-        """Return notes on unreachable masters, and on masters that the inventory does not list."""
         masters = Masters(run)
         return [*masters.unreachable_notes, *masters.unlisted_notes]
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
-        """Return the masters that a recovery edits and restarts."""
         hosts = () if run.mode == "abort" else _masters_to_change(run)
         text = (
             f"{', '.join(hosts)}: master-config.yaml will be edited. "
@@ -74,19 +70,15 @@ class OpenShiftPlatform(Platform[Run]):
         return [("Masters", text)] if hosts else []
 
     def snapshot_note(self, facts: AnyFacts) -> str:
-        """Return a note if the snapshot would normally be saved through oc."""
         return NO_OC if uses_oc(facts) else ""
 
     def snapshot_fallback(self, run: Run, facts: AnyFacts, directory: PurePosixPath) -> str:
-        """Return why oc failed to save the snapshot, if it did."""
         return Masters(run).saved_without_oc(facts, directory)
 
     def manual_tasks(self, run: Run) -> list[str]:
-        """Return which nodes and add-ons the operator has to restart or check."""
         return Masters(run).manual_tasks()
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
-        """Return the changes that restore the master on a host."""
         return operations.roll_back(facts, restarts=restarts)
 
 

@@ -17,8 +17,6 @@ from requorum.salvage.inspection.member import Inspection
 
 @dataclass(frozen=True)
 class Comparison:
-    """How several inputs are related."""
-
     is_shared: bool | None
     """None if some of them have nothing in common that could be compared."""
     histories: list[list[Inspection]]

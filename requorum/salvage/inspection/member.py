@@ -34,8 +34,6 @@ _USUAL_RELEASE, _LATEST_PATCH = "3.5", 999
 
 @dataclass
 class Inspection:
-    """What one input contains."""
-
     source: Input
     database: Database
     log: Log | None = None
@@ -58,7 +56,6 @@ class Inspection:
 
     @property
     def revision(self) -> int | None:
-        """The database's revision."""
         return self.database.summary.revision if self.database.summary else None
 
     @property

@@ -58,7 +58,6 @@ def lay_out(rows: Iterable[Row]) -> str:
 
 
 def conclude(inputs: Sequence[Inspection]) -> str:
-    """Return the outcome in words."""
     if damaged := sum(bool(one.damage) for one in inputs):
         where = f" in {damaged} of {len(inputs)} inputs" if len(inputs) > 1 else ""
         return f"Damage was found{where}. Nothing was changed."
@@ -70,8 +69,6 @@ def conclude(inputs: Sequence[Inspection]) -> str:
 def advise(
     inputs: Sequence[Inspection], comparison: Comparison, identities: Sequence[str], *, can_rescue: bool = False
 ) -> tuple[str, list[str]]:
-    """Return what to do next, and the commands for it."""
-
     def salvage(group: Sequence[Inspection], *more: str) -> str:
         # A path that also contains another history is replaced by the members in it.
         others = {one.source.given for one in inputs if not any(one is own for own in group)}

@@ -99,7 +99,6 @@ class Outline:
 
 
 def puts_of(request: Request | Operation) -> Iterator[Put]:
-    """Yield the puts of all branches of a request."""
     if isinstance(request, Put):
         yield request
     elif isinstance(request, Txn):

@@ -135,12 +135,10 @@ class ClusterState:
         self.buckets[b"lease"].setdefault(_lease_name(lease), encode(lease % (1 << 64), max(1, seconds)))
 
     def revoke(self, lease: int) -> None:
-        """Remove a lease."""
         self._leases[lease] = False
         self.buckets[b"lease"].pop(_lease_name(lease), None)
 
     def skip_entries(self, last: int) -> None:
-        """Note that the entries up to an index are missing."""
         self._is_seen_off = False
         if last > self.applied:
             self.damaged.add(b"lease")

@@ -35,7 +35,6 @@ class History:
             one.records = []
 
     def at(self, revision: int) -> list[Record]:
-        """Return the records of one revision."""
         return find_records(self.records, revision << SUB_BITS, revision + 1 << SUB_BITS)
 
     def current_at(self, record: Record) -> int:

@@ -54,7 +54,6 @@ class Version:
 
     @classmethod
     def of(cls, record: Record, *, is_sure: bool = True) -> Version:
-        """Return the state that a record describes."""
         source = None if record.condition == DAMAGED else record
         return cls(record.revision, record.created, record.version, record.lease, record.crc, source, is_sure, is_sure)
 

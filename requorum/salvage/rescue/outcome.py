@@ -37,8 +37,6 @@ LOST_CHANGE = "missing: it was deleted, or its last value is lost"
 
 
 class Outcome:
-    """The keys at the end of a replay."""
-
     def __init__(self, history: History, replay: Replay, state: ClusterState) -> None:
         self._history, self._keys, self._state = history, replay.keys, state
         self.revision = max(

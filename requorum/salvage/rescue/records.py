@@ -44,7 +44,6 @@ class Record(NamedTuple):
 
     @property
     def position(self) -> int:
-        """Its place in the bucket."""
         return self.revision << SUB_BITS | self.sub
 
     @property
@@ -58,12 +57,10 @@ class Record(NamedTuple):
 
 
 def unpack(packed: bytes) -> Record:
-    """Decode the result of `Record.pack`."""
     return Record._make((*_LAYOUT.unpack_from(packed), packed[_LAYOUT.size :]))
 
 
 def prefix_of(packed: bytes) -> bytes:
-    """Return the encoded position of a packed record."""
     return packed[:12]
 
 

@@ -102,7 +102,6 @@ class Replay:
         return first
 
     def _synchronize(self, revision: int, *, is_anchor: bool) -> None:
-        """Replace the estimated revision with a known one."""
         estimate = self.estimate
         if not estimate.lowest <= revision <= estimate.highest and not is_bumped(revision, estimate.revision):
             self.has_contradiction = True

@@ -22,8 +22,6 @@ class Database:
 
 @dataclass(frozen=True, slots=True)
 class UncertainKey:
-    """A key that may be outdated, deleted, damaged or missing."""
-
     key: bytes
     revision: int
     """Its mod_revision in the result; 0 if the result lacks it."""
@@ -67,7 +65,6 @@ class Rescue:
 
     @property
     def key_count(self) -> int:
-        """The number of keys in the result."""
         return self.from_pages + self.from_wal + self.uncertain
 
     @property

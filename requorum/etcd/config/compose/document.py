@@ -44,8 +44,6 @@ class _Loader(yaml.SafeLoader):
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """A parsed Compose file."""
-
     path: str
     text: str
     root: yaml.Node | None

@@ -82,8 +82,6 @@ class Difference(NamedTuple):
 
 
 class Mount(NamedTuple):
-    """One mount of the service."""
-
     target: str
     source: str = ""
     """The path on the host; empty if there is none that outlasts the container."""

@@ -44,7 +44,6 @@ class _Scope:
         return posixpath.normpath(posixpath.join(self.directory, path))
 
     def content(self, node: yaml.Node) -> object:
-        """Return a node as plain data, after interpolation."""
         if isinstance(node, yaml.ScalarNode):
             return plain(self.text(node)) if "$" in node.value else node.value
         if isinstance(node, yaml.MappingNode):

@@ -73,12 +73,10 @@ class ComposeSource:
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The project's files and the files that they load for etcd."""
         return self.used or self.required
 
     @property
     def required(self) -> tuple[str, ...]:
-        """The files that Compose is given."""
         return (*self.project.files, *self.project.env_files)
 
     @property
@@ -97,7 +95,6 @@ class ComposeSource:
         return False
 
     def spell(self, setting: str) -> str:
-        """Return the name that a setting would have next to the others."""
         return {"yaml": yaml_file.key_of(setting), "flag": f"--{setting}"}.get(self.style, variable_of(setting))
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:

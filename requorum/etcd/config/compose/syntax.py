@@ -24,8 +24,6 @@ MAX_LENGTH = 131_072
 
 @dataclass(frozen=True, slots=True)
 class Variables:
-    """The variables that Compose interpolates."""
-
     values: Mapping[str, Traced]
     unset: dict[Span, str] = field(default_factory=dict)
     """Collects the references that have neither a value nor a default, each with the variable's name."""

@@ -164,7 +164,6 @@ class Entries:
             release(content)
 
     def above(self, index: int) -> Entries:
-        """Return the entries above an index."""
         skipped = max(0, index + 1 - self.first)
         return Entries(self.contents, self.first + skipped, self.locations[skipped:])
 

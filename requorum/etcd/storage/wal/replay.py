@@ -77,7 +77,6 @@ class Replay:
         self._feed(_Item(index, term, _SNAPSHOT, b"", 0))
 
     def commit_to(self, index: int) -> None:
-        """Process the commit index of a hard state record."""
         self._commit = index
         if self._queue and not self._is_at_gap and self._queue[0].index <= index:
             self._refeed(self._queue)

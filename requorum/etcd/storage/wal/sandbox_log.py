@@ -35,8 +35,6 @@ _ABOUT_THE_CLUSTER = frozenset((2, 1300, 1301, 1302, 9900))
 
 @dataclass(frozen=True, slots=True)
 class SandboxLog:
-    """A WAL that was written for the sandbox."""
-
     size: int
     token: str
     """The cluster token. Each WAL has its own, because before 3.5 a restored database still lists its old members."""

@@ -55,7 +55,6 @@ class Stretch:
 
     @property
     def label(self) -> str:
-        """The WALs from which the entries are read."""
         return " and ".join(dict.fromkeys(label for label, _ in self.parts))
 
     @property
