@@ -12,8 +12,7 @@ from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin.state import run_of
-from requorum.procedures.certificates.fixture import Authority
-from requorum.procedures.v2.fixture import V2Store
+from requorum.procedures.registry import Authority, V2Store
 
 
 @pytest.fixture

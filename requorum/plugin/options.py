@@ -343,13 +343,13 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
 
 
 def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
-    from requorum.procedures.quota.procedure import RaiseQuota
-    from requorum.procedures.replace import ReplaceMembers
+    from requorum.procedures.registry import REPAIRS
 
-    for flag, value, repair in (("--replace", replace, ReplaceMembers), ("--quota", quota, RaiseQuota)):
-        if value and not repair.is_available():
+    asked = {"replace": replace, "quota": quota}  # These repairs have the names of their flags.
+    for repair in REPAIRS:
+        if asked.get(repair.name) and not repair.is_available():
             raise DecisionError(
-                f"{flag} needs runbook/{repair.steps_file}, which is missing. Update your copy of the runbook."
+                f"--{repair.name} needs runbook/{repair.steps_file}, which is missing. Update your copy of the runbook."
             )
 
 

@@ -1,4 +1,4 @@
-"""The list of procedures, and which of them a run carries out."""
+"""The list of procedures, and which of them a run carries out. The core reaches a subject and its fixture only from here."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from requorum.problems import Problem
 from requorum.procedures.abort.procedure import AbortProcedure
 from requorum.procedures.base import Procedure
 from requorum.procedures.bump.rules import add_forced_bump
+from requorum.procedures.certificates.fixture import Authority as Authority
 from requorum.procedures.certificates.procedure import CertificateRepair
 from requorum.procedures.histories import HistoryRepair
 from requorum.procedures.manual_force import ManualForceRepair
@@ -24,6 +25,7 @@ from requorum.procedures.replace import ReplaceMembers
 from requorum.procedures.restore.salvage.procedure import SalvageProcedure
 from requorum.procedures.start import StartRepair
 from requorum.procedures.undelete.procedure import Undelete
+from requorum.procedures.v2.fixture import V2Store as V2Store
 
 REPAIRS: list[type[Repair]] = [
     HistoryRepair,
