@@ -35,7 +35,6 @@ class ClientMachine:
     machine_id: str
     boot_id: str
     addresses: tuple[str, ...] = ()
-    """The IP addresses that the host reports."""
     unwritable: tuple[str, ...] = ()
     """The directories that a recovery needs to write to and cannot."""
 
@@ -65,7 +64,6 @@ class ClientHostFacts:
     machine: ClientMachine
     lock: HostLock = FREE
     clients: Mapping[str, ClientState] = field(default_factory=dict)
-    """The clients of etcd on this host, by name."""
 
 
 AnyFacts = HostFacts | ClientHostFacts

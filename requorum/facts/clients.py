@@ -136,12 +136,10 @@ class ClientState(ABC):
         return not self.has_own_rollback and (process in self.began or process not in self.pending_restarts)
 
     def with_pending_restart(self: State, process: str) -> State:
-        """Return this state with a restart of `process` pending."""
         pending = {*self.pending_restarts, process}
         return replace(self, pending_restarts=tuple(one for one in self.restart_files if one in pending))
 
     def without_pending_restart(self: State, process: str) -> State:
-        """Return this state with no restart of `process` pending."""
         return replace(self, pending_restarts=tuple(one for one in self.pending_restarts if one != process))
 
     def with_file(self: State, path: str, text: str | None) -> State:

@@ -97,7 +97,6 @@ class HostFacts:
     forced_by: Marker | None = None
     """The recovery that forced a new cluster on this member. It is recorded until every removed host is back."""
     clients: Mapping[str, ClientState] = field(default_factory=dict)
-    """The clients of etcd on this host, by name."""
     ca: Ca = NO_CA
     """The certificate authority, if it is on this host."""
     issuing: CertificateRequests = NO_REQUESTS

@@ -135,17 +135,14 @@ class Restore:
 
     @property
     def initial_cluster(self) -> str:
-        """The value of `initial-cluster`."""
         return ",".join(f"{member.name}={url}" for member in self.members for url in member.peer_urls)
 
     @property
     def member_ids(self) -> dict[str, int]:
-        """The ID that each member gets, by host."""
         return {member.host: initial_member_id(member.peer_urls, self.token) for member in self.members}
 
     @property
     def cluster_id(self) -> int:
-        """The ID that the cluster gets."""
         return initial_cluster_id(self.member_ids.values())
 
     def member_on(self, host: str) -> RestoredMember:
@@ -257,7 +254,6 @@ class Marker:
 
     @property
     def member_ids(self) -> frozenset[int]:
-        """The IDs in `members`."""
         return frozenset(map(id_of, self.members))
 
     def text(self) -> str:
@@ -287,17 +283,14 @@ def marker_test(recovery: str) -> str:
 
 
 def id_of(line: str) -> int:
-    """Return the member ID in a line of `Marker.members`."""
     return int(line.partition(" ")[0], 16)
 
 
 def urls_of(line: str) -> tuple[str, ...]:
-    """Return the peer URLs in a line of `Marker.members`."""
     return tuple(line.partition(" ")[2].removesuffix(_LEARNER).split(","))
 
 
 def is_learner(line: str) -> bool:
-    """Return whether a line of `Marker.members` describes a learner."""
     return line.endswith(_LEARNER)
 
 

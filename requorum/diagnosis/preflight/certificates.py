@@ -61,8 +61,6 @@ class Signer:
 
 @dataclass(frozen=True)
 class CertificateOrder:
-    """The certificates to issue for one host."""
-
     host: str
     kinds: tuple[str, ...]
     """`server`, `peer`, and the kinds of `kubeadm_pki.CLIENTS`."""

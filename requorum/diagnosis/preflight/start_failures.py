@@ -117,10 +117,8 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
-    now = facts.machine.time
-    return facts.certificates.problems(
-        facts.conf, now, but=facts.move.certificates if facts.move else (), host=facts.name
-    )
+    moved = facts.move.certificates if facts.move else ()
+    return facts.certificates.problems(facts.conf, facts.machine.time, but=moved, host=facts.name)
 
 
 def down_reasons(facts: HostFacts) -> list[Problem]:

@@ -90,7 +90,6 @@ class ComposeState:
 
 
 def parse(output: str) -> ComposeState:
-    """Parse the output of `FUNCTION`."""
     lines = [line.partition("=") for line in output.splitlines()]
     engine, policy, *rest = (tuple(value for name, _, value in lines if name == key) for key in KEYS)
     return ComposeState(bool(engine), "".join(policy) or "no", *rest)

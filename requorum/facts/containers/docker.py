@@ -84,8 +84,6 @@ fi
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """One of Docker's containers."""
-
     id: str
     name: str
     status: str

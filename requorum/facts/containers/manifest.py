@@ -26,13 +26,10 @@ PROBE = "livenessProbe"
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A parsed manifest."""
-
     text: str = field(repr=False)
     command: str = field(repr=False)
     """The container's command and arguments, on one line."""
     probed: bool
-    """The container has a liveness probe."""
     image: str
     probes_cluster: bool = False
     """The probe checks the health of the whole cluster, not only of this member."""
@@ -50,7 +47,6 @@ class Manifest:
 
     @property
     def sha256(self) -> str:
-        """The checksum of the file."""
         return hashlib.sha256(self.text.encode()).hexdigest()
 
     @property

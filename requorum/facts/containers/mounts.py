@@ -20,7 +20,6 @@ def of_unit(bind_paths: str) -> Volumes:
 
 
 def of_container(exec_start: str) -> Volumes:
-    """Return the volumes in a `docker run` or `podman run` line."""
     # Any quotes belong to a shell in ExecStart; systemd does not print its own.
     return parse_run(exec_start.replace('"', "").replace("'", "")).volumes
 

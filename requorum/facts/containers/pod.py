@@ -94,8 +94,6 @@ exit 1"""
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """The details of a static pod."""
-
     manifest: Manifest
     original: Manifest | None = None
     """The original manifest, saved while a recovery has removed the liveness probe."""

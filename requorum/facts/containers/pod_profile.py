@@ -8,8 +8,6 @@ from typing import Literal
 
 @dataclass(frozen=True, slots=True)
 class PodProfile:
-    """The paths and units of one installer's static pods."""
-
     name: Literal["openshift", "kubeadm"]
     directory: str
     """The manifest directory. The kubelet runs every file in it whose name does not start with a dot."""

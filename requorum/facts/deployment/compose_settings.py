@@ -305,7 +305,6 @@ def like_peers(peers: Sequence[Project], read: Callable[[str], str | None]) -> P
 
 
 def member_services(files: Sequence[str], read: Callable[[str], str | None]) -> set[str]:
-    """Return the services in a project's files that run a member."""
     found = [one for path in files for one in _etcd_services(read(path) or "")]
     return {name for name, signs in found if not any(signs.is_sidecar_of(other) for _, other in found)}
 

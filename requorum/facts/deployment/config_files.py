@@ -47,8 +47,6 @@ print_file() {{  # prints one line about file $1: its content, or why it cannot 
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """The result of reading some files."""
-
     texts: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The content by path. Bytes that are not UTF-8 are surrogate escapes."""
     missing: tuple[str, ...] = ()

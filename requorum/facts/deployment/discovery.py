@@ -262,8 +262,6 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Discovered:
-    """What the discovery command printed."""
-
     kind: Kind = "service"
     unit: str = SERVICE
     """The unit of a runtime other than `service`."""
@@ -295,7 +293,6 @@ class Discovered:
     """The files with which other users than root run etcd in Podman."""
 
     def runs_in(self, unit: str) -> bool:
-        """Return whether an etcd process runs in a unit."""
         return any(unit in group.split("/") for group in self.processes.values())
 
 

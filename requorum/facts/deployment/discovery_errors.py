@@ -8,8 +8,6 @@ NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
 
 
 class DiscoveryError(Exception):
-    """It could not be determined how a host runs etcd."""
-
     def __init__(self, problem: Problem, *, is_blank: bool = False) -> None:
         super().__init__(str(problem))
         self.problem = problem

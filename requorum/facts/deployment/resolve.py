@@ -62,8 +62,6 @@ _MEMBER_SETTINGS = ("data-dir", "advertise-client-urls", "initial-advertise-peer
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """How a host runs its member."""
-
     unit: str
     source: ConfigSource
     conf: EtcdConfig | None = None

@@ -284,7 +284,6 @@ class RuntimeFacts:
 
     @property
     def short(self) -> str:
-        """The unit's name without `.service`."""
         return self.unit.removesuffix(".service")
 
     @property

@@ -55,8 +55,6 @@ ERRORS_COMMAND = f"""#: the last errors in etcd's service log
 
 
 class State(Enum):
-    """What a process is doing."""
-
     WAITING = auto()
     """Nothing is known to be wrong with the process itself."""
     BUSY = auto()

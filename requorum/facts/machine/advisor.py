@@ -19,8 +19,6 @@ Facts = TypeVar("Facts")
 
 @dataclass(frozen=True, slots=True)
 class ManualStep:
-    """A command for the operator to run, and the reason for it."""
-
     command: str
     """One line of shell."""
     reason: str = ""

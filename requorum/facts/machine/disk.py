@@ -42,6 +42,5 @@ def parse(output: str) -> list[str]:
 
 
 def is_full(free: int, inodes: int, free_inodes: int) -> bool:
-    """Return whether a disk is full, given its free bytes and its total and free inodes."""
     # A file system that allocates inodes on demand reports a total of 0.
     return free < MIN_FREE_BYTES or (inodes > 0 and free_inodes == 0)

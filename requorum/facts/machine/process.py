@@ -111,8 +111,6 @@ etcd_lives() {{  # with $1: for at least that many seconds
 
 @dataclass(frozen=True, slots=True)
 class OpenFile:
-    """A file that a process has open."""
-
     number: int
     """The file descriptor, as in /proc/PID/fd/N."""
     path: str
@@ -125,7 +123,6 @@ class OpenFile:
 
     @property
     def name(self) -> str:
-        """The file name without its directory."""
         return self.path.removesuffix(_DELETED).removesuffix(_UNSEEN).rpartition("/")[2]
 
     @property
@@ -147,8 +144,6 @@ def parse_open_files(text: str) -> tuple[OpenFile, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """One running etcd process."""
-
     pid: int
     started: int
     """The start time in clock ticks since boot."""

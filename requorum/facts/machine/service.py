@@ -273,7 +273,6 @@ class Unit:
 
     @property
     def state_sentence(self) -> str:
-        """The state as a sentence."""
         if self.active != "failed":
             return f"etcd is {self.state}."
         barriers = " and ".join(self._start_barriers)

@@ -273,8 +273,6 @@ echo "ran_logs=$ran_logs"
 
 @dataclass(frozen=True, slots=True)
 class Inaccessible:
-    """Why a data directory cannot be accessed, and what to do."""
-
     summary: str
     advice: str
     command: str = ""
@@ -305,9 +303,7 @@ class Machine:
     data_free: int
     data_used: int
     data_exists: bool
-    """The data directory exists."""
     data_entries: tuple[str, ...]
-    """The names in the data directory."""
     data_has_wal: bool
     backup_free: int
     unwritable: tuple[str, ...] = ()

@@ -49,8 +49,6 @@ _LISTENER = re.compile(r'^listener=\d+ \d+ \S+:(\d+) \S+ users:\(\("([^"\n]*)",(
 
 
 class Listener(NamedTuple):
-    """A process that listens on a TCP port."""
-
     port: int
     pid: int
     program: str

@@ -99,7 +99,6 @@ class Ca:
 
     @property
     def has_key(self) -> bool:
-        """Whether the host has a CA key."""
         return bool(self.public) or self.locked
 
     @property
@@ -147,12 +146,10 @@ def certificates_of(pem: bytes) -> list[x509.Certificate]:
 
 
 def is_valid(certificate: x509.Certificate, now: datetime) -> bool:
-    """Return whether a time is within a certificate's period of validity."""
     return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
 def public_pem(certificate: x509.Certificate) -> bytes:
-    """Return the public key of a certificate, in PEM."""
     return certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 

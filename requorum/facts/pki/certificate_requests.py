@@ -31,7 +31,6 @@ class CertificateRequests:
     """The content of FOLDER on one host."""
 
     there: bool = False
-    """The directory exists."""
     requests: tuple[tuple[str, str], ...] = ()
     """The kind and PEM text of each signing request whose key also exists."""
     placed: bool = False

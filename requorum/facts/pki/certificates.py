@@ -79,7 +79,6 @@ PAIRS: dict[str, Pair] = {
         (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
     ),
 }  # fmt: skip
-"""A member's two certificates, by kind."""
 
 COMMAND = (
     "#: the certificates\n"
@@ -390,7 +389,6 @@ def matches_name(host: str, names: Collection[str]) -> bool:
 
 
 def is_address(host: str) -> bool:
-    """Return whether a text is an IP address."""
     try:
         ip_address(host)
     except ValueError:

@@ -85,8 +85,6 @@ LEARNER_REFUSAL = "not supported for learner"
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One entry of a member list."""
-
     id: int
     name: str
     peer_urls: tuple[str, ...]
@@ -113,7 +111,6 @@ class MemberList:
 
     @property
     def quorum(self) -> int:
-        """The number of voters that make a majority."""
         return len(self.voters) // 2 + 1
 
     def of(self, peer_urls: tuple[str, ...]) -> Member | None:
@@ -123,8 +120,6 @@ class MemberList:
 
 @dataclass(frozen=True, slots=True)
 class Hash:
-    """The hash of a member's key-value store up to a revision."""
-
     cluster_id: int
     value: int
     compact_revision: int = field(default=0, compare=False)
@@ -136,8 +131,6 @@ class Hash:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """A member's `endpoint status`."""
-
     cluster_id: int
     member_id: int
     version: str

@@ -82,8 +82,6 @@ _FLAG = re.compile(r"--?enable-v2(?:=(\w+))?(?![\w-])")
 
 @dataclass(frozen=True, slots=True)
 class V2Member:
-    """One entry of the v2 API's member list."""
-
     id: int
     name: str
     peer_urls: tuple[str, ...]

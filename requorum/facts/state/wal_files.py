@@ -28,7 +28,6 @@ sha256_of() {  # LENGTH FILE: print the SHA-256 of the first bytes. openssl is s
   echo "${sum:0:64}"
 }
 """
-"""Defines the shell function `sha256_of`."""
 
 
 class Known(NamedTuple):

@@ -144,13 +144,11 @@ class CertificateRepair(Repair):
             )
 
     def findings(self) -> Iterator[Problem]:
-        """Yield each faulty certificate."""
         reached = self.run.reached
         for name in (name for name in self.work.hosts if name in reached):
             yield from (Problem(one.code, name, one.summary) for one in rules.find_faults(reached[name], reached))
 
     def describe(self) -> str:
-        """Return what happens on each host."""
         return "Expired or wrong certificates will be replaced. The new ones keep the names that are right."
 
     def consequences(self) -> Iterator[Item]:

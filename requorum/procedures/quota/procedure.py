@@ -86,7 +86,6 @@ class FreeSpace(Repair):
         return read_compact_revision(self.run.remotes[name], self.run.reached[name])
 
     def describe(self) -> str:
-        """Say that old revisions are dropped."""
         if not self.members:
             return "Space has been freed already. The members will be verified."
         return (
