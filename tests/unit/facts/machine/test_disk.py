@@ -1,4 +1,4 @@
-"""Detecting a full disk from the output of stat."""
+"""Measuring a disk, and detecting a full one."""
 
 from __future__ import annotations
 
@@ -40,3 +40,20 @@ def test_missing_path_uses_its_nearest_parent(tmp_path: Path) -> None:
     assert [line.split(maxsplit=4)[4] for line in result.stdout.splitlines()] == [str(tmp_path / "not" / "there"), "/"]
     assert result.stderr == ""
     disk.parse(result.stdout)
+
+
+@pytest.mark.parametrize(
+    ("source", "mount"), [("/dev/vda1", "/"), ("//nas/share 2", "/mnt"), ("/dev/vdb", "/disk 1 2")]
+)
+def test_the_nearest_existing_parent_is_measured(tmp_path: Path, source: str, mount: str) -> None:
+    df = f"""df() {{ [ "$2" = {tmp_path} ] && printf '%s\\n' Filesystem '{source}  90 10 70 13% {mount}'; }}"""
+    script = f"{df}{disk.MEASURE}measure {tmp_path}/a/b && echo $missing $total $free $((memory > 0))"
+    output = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True).stdout
+    assert output.split() == ["2", str(90 << 10), str(70 << 10), "1"]
+
+
+def test_a_disk_that_cannot_be_measured_is_a_failure() -> None:
+    assert (
+        subprocess.run(["bash", "-c", f"df() {{ echo Filesystem; }}{disk.MEASURE}measure /"], check=False).returncode
+        == 1
+    )
