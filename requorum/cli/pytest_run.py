@@ -76,7 +76,7 @@ def add_arguments(parser: Parser, name: str) -> None:
     decisions = parser.add_argument_group("decisions")
 
     def add(option: Option) -> None:
-        hidden = {} if name in option.listed.split() else {"help": argparse.SUPPRESS}
+        hidden: dict[str, Any] = {} if name in option.listed.split() else {"help": argparse.SUPPRESS}
         (decisions if option.is_decision else parser).add_argument(option.flag, **option.settings | hidden)
 
     inventory = options.pop("inventory").settings
