@@ -49,8 +49,6 @@ class Capabilities:
     """`etcdutl` exists."""
     needs_etcdutl: bool
     """`snapshot status` and `snapshot restore` exist only in `etcdutl`."""
-    restores_wal_dir: bool
-    """`snapshot restore` has `--wal-dir`."""
     bumps_revision: bool
     """`snapshot restore` has `--bump-revision` and `--mark-compacted`."""
     bumps_in_database: bool
@@ -100,7 +98,6 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "stores_promotions": (_Range((3, 4), (3, 5, 1)), _Range((3, 5, 20))),
     "has_etcdutl": (_Range((3, 5)),),
     "needs_etcdutl": (_Range((3, 6)),),
-    "restores_wal_dir": (_Range((3, 3)),),
     "bumps_revision": (_Range((3, 4, 27), (3, 5)), _Range((3, 5, 10))),
     "bumps_in_database": (_Range((3, 2), (3, 8)),),
     "prefers_password": (_Range((3, 3)),),

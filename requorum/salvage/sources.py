@@ -281,7 +281,8 @@ class Sources:
         if target is not None and not (reach and reach.is_current):
             later = [base for base in self._candidates() if base.revision > target] + self._serving
             past = self._search(log, [base for base in later if base.compacted <= target], target, in_past=True)
-            reach = past if reach is None or (past and past.is_current and _undoes_deletion(past, target)) else reach
+            if reach is None or (past and past.is_current and _undoes_deletion(past, target)):
+                reach = past
         if reach is None or (target is None and self._newer_copy(log, reach)):
             raise self._refusal(log, target, reach)
         if target is None:

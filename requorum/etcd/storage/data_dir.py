@@ -143,7 +143,7 @@ class DataDir:
 
     @property
     def last_keepable_term(self) -> int:
-        """The term at `end_of_tail`.
+        """The term at `last_keepable_index`.
 
         A removal has the term of the entry before it, since each term starts with an empty entry.
         """
@@ -194,7 +194,7 @@ class DataDir:
     def members(self) -> tuple[DbMember, ...]:
         """The committed membership, sorted by name: the database's members with the WAL's changes applied.
 
-        Changes that etcd rejected do not count (see `membership`). A change may be missing unless `unseen` is 0. Names
+        Changes that etcd rejected do not count (see `membership`). A change may be missing unless `unread_entries` is 0. Names
         and client URLs may be out of date (see `Db.members`).
         """
         found = membership(self.db, self._changes, self.last_committed, self._snapshot_membership)
@@ -219,7 +219,7 @@ class DataDir:
 
     @property
     def rejected(self) -> frozenset[int]:
-        """The IDs that are listed or added but are not in `members_to_be`, although no entry removed them."""
+        """The IDs that are listed or added but are not in `eventual_members`, although no entry removed them."""
         return rejected(self.db, self._changes, self._snapshot_membership)
 
     @property

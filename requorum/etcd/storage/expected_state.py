@@ -19,11 +19,11 @@ from requorum.etcd.storage.mvcc import NOSPACE, Key, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.requests import read_request
+from requorum.etcd.storage.v2_keys import first_differences
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
 
 ALARMS = {"NOSPACE": NOSPACE, "CORRUPT": 2}
-SHOWN = 5
 
 
 @dataclass(frozen=True)
@@ -64,8 +64,7 @@ class Prediction:
         ]
         if not problems and revision - self.revision != len(expired_leases):
             problems.append(f"the revision is {revision}, {self.revision} was predicted")
-        more = len(problems) - SHOWN
-        return problems[:SHOWN] + ([f"and {more} more"] if more > 0 else [])
+        return first_differences(problems)
 
 
 def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = "") -> Prediction:

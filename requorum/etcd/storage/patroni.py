@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from requorum.etcd.storage.protobuf import parse
-from requorum.etcd.storage.requests import V2, Operation, Put, Request, Txn, read_request
+from requorum.etcd.storage.requests import V2, Put, possible_writes, read_request
 
 STALE_KEYS = ("leader", "sync", "failover", "failsafe", "config")
 """The keys that decide which node may be the primary. Patroni's next leader writes them again.
@@ -114,14 +114,9 @@ class PatroniFinder:
         if isinstance(request, V2) and request.method == "PUT":
             self.add_key(request.path.removeprefix(_V2_ROOT).encode(), parse(data).bytes(_V2_VALUE), is_v2=True)
         elif not is_applied:
-            self._add_request(request)
-
-    def _add_request(self, request: Request | Operation) -> None:
-        if isinstance(request, Put):
-            self.add_key(request.key, request.value)
-        elif isinstance(request, Txn):
-            for operation in (*request.success, *request.failure):
-                self._add_request(operation)
+            for one in possible_writes(request):
+                if isinstance(one, Put):
+                    self.add_key(one.key, one.value)
 
 
 def json_object(text: bytes) -> dict[str, Any]:

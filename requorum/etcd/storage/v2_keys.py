@@ -59,7 +59,7 @@ class V2Keys:
     def regressions_in(self, later: V2Keys) -> list[str]:
         """Return the differences in a later listing that no later write explains, since a write would have a newer index.
 
-        For missing keys, see `gone_in`.
+        For missing keys, see `missing_in`.
         """
         found = [
             f"{path}: {_describe_node(later.nodes[path])}, previously {_describe_node(node)}"

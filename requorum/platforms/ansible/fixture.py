@@ -227,9 +227,7 @@ class AnsibleGroup:
         file = self.surveyed
         if not self._record_path.exists() or file.editable:
             return []
-        if (
-            file.record is not None and not self.needs_rollback
-        ):  # the record is readable, and belongs to another recovery
+        if file.record is not None and not self.needs_rollback:  # It is readable, and belongs to another recovery.
             return []
         summary = f"{self} cannot be restored: {(file.error or file.manual_reason).rstrip('.')}."
         return [Problem("ansible-not-restorable", "", summary, file.advice or BY_HAND)]

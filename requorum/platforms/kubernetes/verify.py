@@ -61,9 +61,8 @@ class Verifier:
         """Return a problem for each API server that is not ready."""
         # Polling on the host takes less of the CPU time that a starting API server needs.
         command = api.ready_command(5 if self._run.mode == "recovery" else 0)
-        return self._check_script(
-            command, Problem("kubernetes-not-ready", "", "The API server is not ready:", _INSPECT)
-        )
+        failure = Problem("kubernetes-not-ready", "", "The API server is not ready:", _INSPECT)
+        return self._check_script(command, failure)
 
     def check_writes(self) -> list[Problem]:
         """Create a ConfigMap through each API server, find it in that server's watch cache, and delete it.

@@ -43,10 +43,6 @@ def pending_path(component: Component) -> str:
     return f"/var/lib/requorum/restart-master-{component}"
 
 
-def _part(name: str) -> str:
-    return f"--- requorum: {name} ---"
-
-
 MOVED_OUT = f"""
 moved_out() {{  # print the command that moves a component's manifest back; fail if the manifest is in place
   local label="openshift\\.io/component[^a-z]+$1\\b" at
@@ -57,7 +53,7 @@ moved_out() {{  # print the command that moves a component's manifest back; fail
 """
 """Defines `moved_out COMPONENT`. OpenShift's documentation stops etcd by moving every manifest out of the directory."""
 
-_NOTES, _SUM, _CONFIG, _ORIGINAL = map(_part, ("notes", "sum", "config", "found"))
+_NOTES, _SUM, _CONFIG, _ORIGINAL = (f"--- requorum: {name} ---" for name in ("notes", "sum", "config", "found"))
 
 NOT_OPENSHIFT = "kubernetes"
 """The only output of COMMAND on a Kubernetes master, which another platform reads."""

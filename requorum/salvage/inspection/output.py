@@ -13,6 +13,7 @@ from requorum.audit.text import plural, size
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.parsing.urls import without_credentials
+from requorum.parsing.utf8 import printable
 from requorum.request import identity_arguments
 from requorum.salvage.inspection.comparison import Comparison
 from requorum.salvage.inspection.member import Inspection
@@ -50,9 +51,9 @@ def lay_out(rows: Iterable[Row]) -> str:
     output = []
     for label, text in rows:
         if isinstance(text, str):
-            lines = textwrap.wrap(_printable(text), 70, break_long_words=False, break_on_hyphens=False)
+            lines = textwrap.wrap(printable(text), 70, break_long_words=False, break_on_hyphens=False)
         else:
-            lines = list(map(_printable, text))
+            lines = list(map(printable, text))
         output += [f"{'' if number else label:9} {line}" for number, line in enumerate(lines)]
     return "\n".join(output)
 
@@ -228,8 +229,4 @@ def _hex(identifier: int) -> str:
 
 
 def _key_text(key: bytes) -> str:
-    return _printable(key.replace(b"\\", b"\\\\").decode(errors="backslashreplace"))
-
-
-def _printable(text: str) -> str:
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+    return printable(key.replace(b"\\", b"\\\\").decode(errors="backslashreplace"))

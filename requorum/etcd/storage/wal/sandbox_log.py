@@ -64,9 +64,8 @@ def _is_replayed(entry: Entry) -> bool:
 
 def trial_entries(applied: int) -> list[Entry]:
     """Return the entries with which root writes a key and then deletes all keys. Each adds one revision."""
-    header = encode_field(
-        _HEADER, encode(0, ROOT.encode(), 1 << 62)
-    )  # etcd accepts any revision of users that is not old
+    # etcd accepts any revision of users that is not old.
+    header = encode_field(_HEADER, encode(0, ROOT.encode(), 1 << 62))
     requests = (encode_field(_PUT, encode(b"trial")), encode_field(_DELETE, encode(b"\0", b"\0")))
     return [Entry(index, _TERM, 0, one + header) for index, one in enumerate(requests, applied + 1)]
 
