@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from requorum.backups import format as backup_dir
-from requorum.backups.format import Backup, Folder, LocalFolder, read_backup
+from requorum.backups.format import Backup, Folder, LocalFolder
 from requorum.backups.stores.base import Store, StoreError
 from requorum.backups.stores.directory import DirectoryStore
 from requorum.backups.stores.s3 import S3Folder, S3Store
@@ -36,11 +36,6 @@ def open_folder(location: Location) -> Folder:
     if isinstance(location, Path):
         return LocalFolder(location)
     return S3Folder(location, S3Client(location))
-
-
-def open_backup(location: Location) -> Backup:
-    """Read the manifest of the backup at a location. Raises BackupError and StoreError."""
-    return read_backup(open_folder(location))
 
 
 @dataclass

@@ -126,7 +126,6 @@ class Manifest:
         return V2_ARCHIVE in self.contents
 
     def text(self) -> str:
-        """Return the content of manifest.json."""
         fields = {"kind": KIND, "format": FORMAT, **asdict(self), "taken_at": self.taken_at.strftime(_TIME)}
         if self.is_encrypted:
             fields["format"] = ENCRYPTED_FORMAT
@@ -195,10 +194,6 @@ class Backup:
         """The snapshot file of a local, unencrypted backup."""
         return self.directory / SNAPSHOT
 
-    def open(self, name: str) -> IO[bytes]:
-        """Return a file as a stream. Raises OSError."""
-        return self.folder.open(name)
-
     def has_whole_snapshot(self) -> bool:
         """Return whether the snapshot has the manifest's size. Raises OSError."""
         return not self.damage(self.manifest.stored_name(SNAPSHOT), hashes=False, raises=True)
@@ -216,7 +211,7 @@ class Backup:
                 if (size := self.folder.size(name)) != expected.size:
                     found.append(f"{path} has {size} bytes, but the manifest lists {expected.size}.")
                 elif hashes:
-                    with self.open(name) as stream:
+                    with self.folder.open(name) as stream:
                         if sha256_of(stream) != expected.sha256:
                             found.append(f"{path} does not have the SHA-256 that the manifest lists.")
             except OSError as error:

@@ -11,8 +11,8 @@ from datetime import timedelta
 
 import pytest
 
-from requorum.backups.catalog import open_backup, open_backups, open_folder, prune
-from requorum.backups.format import Backup, Manifest
+from requorum.backups.catalog import open_backups, open_folder, prune
+from requorum.backups.format import Backup, Manifest, read_backup
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.backups.stores import s3
@@ -72,7 +72,7 @@ def test_a_large_file_passes_in_bounded_memory(s3_url: S3Url) -> None:
     finally:
         tracemalloc.stop()
     assert peak < 130 << 20
-    assert open_backup(backup.location) == backup
+    assert read_backup(open_folder(backup.location)) == backup
 
 
 def test_keep_and_the_check_page_and_read_only_manifests(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -43,9 +43,6 @@ class Writer:
         self._size += len(data)
         return len(data)
 
-    def flush(self) -> None:
-        """Do nothing, since a file is made durable when it is complete. Libraries call this."""
-
     @property
     def written(self) -> SavedFile:
         return SavedFile(self._size, self._digest.hexdigest())

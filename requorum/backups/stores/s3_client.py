@@ -240,7 +240,6 @@ class S3Client:
             return self._clients[limits]
 
     def call(self, operation: str, url: S3Url, limits: Limits | None = None, **arguments: Any) -> Any:
-        """Apply one of boto3's operations to an object, and return the response."""
         if "Body" in arguments:
             digest = hashlib.md5(arguments["Body"], usedforsecurity=False).digest()
             arguments["ContentMD5"] = base64.b64encode(digest).decode()

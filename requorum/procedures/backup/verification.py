@@ -17,8 +17,8 @@ from pathlib import Path, PurePosixPath
 from requorum import invocation
 from requorum.audit.integrity.verify import Status
 from requorum.audit.text import plural, size
-from requorum.backups.catalog import open_backup
-from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, sha256_of
+from requorum.backups.catalog import open_folder
+from requorum.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup, sha256_of
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.backups.stores.base import StoreError
@@ -106,7 +106,7 @@ def verify_backup(
     """Return the result, and the rows that describe it. With an inventory, a restore is tested on one of its hosts."""
     rows: list[Row] = []
     try:
-        backup = open_backup(location)
+        backup = read_backup(open_folder(location))
         rows += _contents(backup)
         with ExitStack() as cleanup:
             rows += _Verifier(backup, identities, cleanup).rows(inventory)
@@ -207,7 +207,7 @@ class _Verifier:
                 return [("mismatch", f"{path} is missing.")]
             if backup.folder.size(name) != backup.manifest.files[name].size:
                 return [("mismatch", text) for text in backup.damage(name, hashes=False)]
-            with backup.open(name) as stream:
+            with backup.folder.open(name) as stream:
                 is_intact = sha256_of(stream) == backup.manifest.files[name].sha256
         except OSError as error:
             return [("mismatch", f"{path} is missing.")] if error.errno == errno.ENOENT else _unreadable(path, error)

@@ -225,7 +225,7 @@ class RestoreProcedure(Procedure):
     def consequences(self) -> Iterator[Item]:
         run, restore = self.run, self._restore
         if restore and run.current_diagnosis.verdict is Verdict.RESTORE:
-            yield from self._describe_origin()
+            yield from self._describe_origin(restore)
             yield "Data loss", run.current_diagnosis.loss
             yield "v2 data", _v2_loss(run)
             yield from _cluster_items(run, restore)
@@ -236,9 +236,17 @@ class RestoreProcedure(Procedure):
             yield "Restore", f"The cluster has started from {restore.source}. This run will finish that restore."
             yield from consequences.membership_changes(run)
 
-    def _describe_origin(self) -> Iterator[Item]:
-        if restore := self._restore:
-            yield from _snapshot_items(self.run, restore)
+    def _describe_origin(self, restore: Restore) -> Iterator[Item]:
+        snapshot = self.run.current_diagnosis.snapshot
+        if snapshot is None:
+            yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
+            return
+        yield "Snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}."
+        yield consequences.TAKEN, _when(snapshot)
+        if not snapshot.has_checksum:
+            yield "Warning", "The file has no checksum, so damage to a value in it cannot be detected."
+        if snapshot.key_count == 0:
+            yield "Warning", "The snapshot contains no keys."
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         if has_restore_started(list(self.run.reached.values())):
@@ -301,19 +309,6 @@ def _replay_fields(replayed: Replayed | None) -> dict[str, Any]:
 
 def describe_contents(snapshot: Snapshot) -> str:
     return f"Revision {snapshot.revision}, {plural(snapshot.key_count, 'key', grouped=True)}"
-
-
-def _snapshot_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
-    snapshot = run.current_diagnosis.snapshot
-    if snapshot is None:
-        yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
-        return
-    yield "Snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}."
-    yield consequences.TAKEN, _when(snapshot)
-    if not snapshot.has_checksum:
-        yield "Warning", "The file has no checksum, so damage to a value in it cannot be detected."
-    if snapshot.key_count == 0:
-        yield "Warning", "The snapshot contains no keys."
 
 
 def _v2_loss(run: Run) -> str:

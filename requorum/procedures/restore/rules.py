@@ -229,7 +229,6 @@ def _describe_host(facts: HostFacts | UnreachableHost) -> str:
 
 
 def other_request_problem(cluster: RestoredCluster) -> Problem:
-    """Return the refusal of a run that asks for another replay than the unfinished restore did."""
     restore = cluster.restore
     summary = (
         f"The restore of {restore.source} at revision {restore.revision} is unfinished. "
@@ -239,7 +238,6 @@ def other_request_problem(cluster: RestoredCluster) -> Problem:
 
 
 def missing_result_problem(cluster: RestoredCluster, backup_directory: PurePosixPath) -> Problem:
-    """Return the refusal to resume a replay whose result no host has any more."""
     path = upload_path(backup_directory, cluster.restore.snapshot)
     summary = f"The restore of {cluster.restore.source} is unfinished, but no reached host has an intact {path}."
     remedy = f"Check that the disk is mounted, and that `backup.directory` is as it was in the first run. {RERUN}"

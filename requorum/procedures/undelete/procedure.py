@@ -116,9 +116,8 @@ class Undelete(Procedure):
         """Find the member that takes the writes. Whatever else the cluster needs is left to another run."""
         found = ordinary()
         if reason := self._why_not_writable(found):
-            remedy = (
-                f"Recover the cluster, and then repeat this command:\n  {invocation.command('recovery', restore='')}"
-            )
+            recover = invocation.command("recovery", restore="")
+            remedy = f"Recover the cluster, and then repeat this command:\n  {recover}"
             problem = Problem("undelete-not-writable", "", f"No keys can be brought back now. {reason}", remedy)
             refusal = Diagnosis(Verdict.UNPROVEN, found.proof, settling=found.settling, down=found.down)
             denials = [one for one in found.problems if "auth" in one.code.split("-")]  # The cluster may be healthy.

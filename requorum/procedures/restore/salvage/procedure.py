@@ -11,6 +11,7 @@ from requorum.diagnosis.restores import RestoredCluster, RestorePlan, find_resto
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.members import classify
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot
+from requorum.facts.marker import Restore
 from requorum.procedures.base import Item
 from requorum.procedures.restore import rules
 from requorum.procedures.restore.procedure import RestoreProcedure, describe_contents
@@ -21,10 +22,6 @@ from requorum.rescued import UNCERTAIN_KEYS
 
 class SalvageProcedure(RestoreProcedure):
     """Extends the restore with snapshots that come from a replay. A plain `--restore` only gains a notice."""
-
-    @property
-    def _replayed(self) -> Replayed | None:
-        return self._restore.replayed if self._restore else None
 
     @property
     def _is_replaying(self) -> bool:
@@ -120,7 +117,7 @@ class SalvageProcedure(RestoreProcedure):
         verdict = self.run.current_diagnosis.verdict
         if self._is_replaying and verdict is Verdict.UNPROVEN:
             return "It could not be established that rebuilding the cluster is safe."
-        if (replayed := self._replayed) and verdict is Verdict.RESTORE:
+        if self._restore and (replayed := self._restore.replayed) and verdict is Verdict.RESTORE:
             if replayed.rescued:
                 return "A new cluster is to start from the keys that can be rescued from the damaged data."
             if replayed.to_revision:
@@ -136,8 +133,7 @@ class SalvageProcedure(RestoreProcedure):
     def inputs(self) -> Iterator[Item]:
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
-            yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}.", *snapshot.notes))
-            yield from _rescue_items(snapshot)
+            yield from _replay_items(snapshot, snapshot.replayed, *snapshot.notes)
             return
         yield from super().inputs()
         if snapshot and snapshot.later_wal and not self.run.acts:  # otherwise the confirmation says it
@@ -157,10 +153,10 @@ class SalvageProcedure(RestoreProcedure):
             revisions = [one.api.status.revision for one in present.hosts if one.api.status] if present else []
             yield salvage.describe_repeat(rebuilt_at, max(revisions, default=0))
 
-    def _describe_origin(self) -> Iterator[Item]:
-        snapshot, replayed = self.run.current_diagnosis.snapshot, self._replayed
+    def _describe_origin(self, restore: Restore) -> Iterator[Item]:
+        snapshot, replayed = self.run.current_diagnosis.snapshot, restore.replayed
         if snapshot is None or replayed is None:
-            yield from super()._describe_origin()
+            yield from super()._describe_origin(restore)
             if snapshot and snapshot.later_wal:
                 yield "Warning", salvage.describe_later_writes(snapshot.later_wal)
             return
@@ -180,8 +176,7 @@ class SalvageProcedure(RestoreProcedure):
     def results(self) -> Iterator[Item]:
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
-            yield "replay", "\n".join((*snapshot.replayed.sources, f"{describe_contents(snapshot)}."))
-            yield from _rescue_items(snapshot)
+            yield from _replay_items(snapshot, snapshot.replayed)
         else:
             yield from super().results()
 
@@ -209,8 +204,9 @@ class SalvageProcedure(RestoreProcedure):
                 yield str(restore.bump), "<bump>"
 
 
-def _rescue_items(snapshot: Snapshot) -> Iterator[Item]:
-    if snapshot.replayed and (rescued := snapshot.replayed.rescued):
+def _replay_items(snapshot: Snapshot, replayed: Replayed, *notes: str) -> Iterator[Item]:
+    yield "replay", "\n".join((*replayed.sources, f"{describe_contents(snapshot)}.", *notes))
+    if rescued := replayed.rescued:
         yield "rescue", "\n".join(rescued.describe())
         if snapshot.uncertain_file:
             yield "uncertain", f"  {snapshot.uncertain_file}"

@@ -51,7 +51,10 @@ class HostSandbox(Sandbox):
         try:
             with self._working_directory(base.size if base else 0, log.size) as work:
                 length, errors = self._run_etcd(work, base, wal, log, seconds)
-                _fetch(self._remote, work / RESULT, length, to)
+                script = watch_read("Fetch the replayed database", length, f"cat {quote(str(work / RESULT))}")
+                sha256 = self._remote.fetch(script, to, seconds=STALL_SECONDS, size=length)
+                with to.open("ab") as file:  # the checksum that `snapshot save` would append
+                    file.write(bytes.fromhex(sha256))
         except LocalDiskFullError:
             raise
         except RemoteError as error:
@@ -63,7 +66,10 @@ class HostSandbox(Sandbox):
         """Yield a path for the copies, if the host has room for them. Remove it and any new parent afterwards."""
         remote, facts, parent = self._remote, self._facts, self._parent
         work = parent / DIRECTORY
-        result = remote.run(harmless(capacity_script(work)), seconds=STALL_SECONDS)
+        script = f"""#: measure the free space and memory for a replay
+{cleanup_script(work)}{MEASURE}
+measure {quote(str(parent))} && echo $missing $free $memory"""
+        result = remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
         missing, disk, memory = map(int, result.stdout.split())
@@ -110,14 +116,6 @@ def check_capacity(
     return problems
 
 
-def _fetch(remote: Remote, source: PurePosixPath, length: int, to: Path) -> None:
-    """Fetch a database, and append its checksum as `snapshot save` does."""
-    script = watch_read("Fetch the replayed database", length, f"cat {quote(str(source))}")
-    sha256 = remote.fetch(script, to, seconds=STALL_SECONDS, size=length)
-    with to.open("ab") as file:
-        file.write(bytes.fromhex(sha256))
-
-
 def cleanup_script(work: PurePosixPath, parents: Sequence[PurePosixPath] = ()) -> str:
     """Return the script that stops the sandbox, and removes the working directory and those `parents` that are empty."""
     empty = "".join(f"\nrmdir {quote(str(one))} 2>/dev/null || :" for one in parents)
@@ -125,13 +123,6 @@ def cleanup_script(work: PurePosixPath, parents: Sequence[PurePosixPath] = ()) -
 {sandbox.STOP}
 scratch=$(readlink -m {quote(str(work))})/sandbox
 clean && rm -rf --one-file-system -- {quote(str(work))} || exit 1{empty}"""
-
-
-def capacity_script(work: PurePosixPath) -> str:
-    """Return the script that removes what a killed replay has left, and prints three results of `MEASURE`."""
-    return f"""#: measure the free space and memory for a replay
-{cleanup_script(work)}{MEASURE}
-measure {quote(str(work.parent))} && echo $missing $free $memory"""
 
 
 def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, log: SandboxLog, seconds: int) -> str:

@@ -16,7 +16,6 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines
 from requorum.problems import Problem
 
-_CODES = ("no-usable-data", "no-eligible-survivor")
 _SHOWN, _SHOWN_OTHERS = 8, 3
 _FIRST = "These snapshots were found, highest revision first:"
 _OTHER = (
@@ -44,19 +43,6 @@ class FoundSnapshot:
     """Known only for a backup with a manifest."""
     consistent_index: int = 0
     is_encrypted: bool = False
-
-
-def needs_snapshot(diagnosis: Diagnosis) -> bool:
-    """Return whether the diagnosis refuses because there is no member to recover from."""
-    return any(problem.code in _CODES for problem in diagnosis.problems)
-
-
-def with_snapshots(
-    diagnosis: Diagnosis, found: Sequence[FoundSnapshot], searched: Sequence[str], failure: str = ""
-) -> Diagnosis:
-    """Return the diagnosis with the snapshots, and the command that restores one, in the remedy. It must `needs_snapshot`."""
-    old = next(problem for problem in diagnosis.problems if problem.code in _CODES)
-    return with_remedy(diagnosis, old, old.remedy, failure, describe_found(found, searched))
 
 
 def with_remedy(diagnosis: Diagnosis, old: Problem, *remedy: str) -> Diagnosis:

@@ -30,7 +30,7 @@ from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url
-from requorum.procedures.restore.snapshots.found import FoundSnapshot, needs_snapshot, with_snapshots
+from requorum.procedures.restore.snapshots.found import FoundSnapshot, describe_found, with_remedy
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
 from requorum.threads import start_daemon
 
@@ -61,13 +61,15 @@ def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Itera
         remotes: The etcd hosts that the survey reached.
         runs: The directory that contains this cluster's runs.
     """
-    if not needs_snapshot(diagnosis):
+    old = next((one for one in diagnosis.problems if one.code in ("no-usable-data", "no-eligible-survivor")), None)
+    if old is None:
         return diagnosis
     searched = [f"{inventory.backup.directory} on the reached hosts", str(_local_directory(inventory)), str(runs)]
     stored, failure = search_bucket(inventory)
     if isinstance(inventory.backup.to, S3Url) and not failure:
         searched.append(str(inventory.backup.to))
-    return with_snapshots(diagnosis, [*search_backups(inventory, remotes, runs), *stored], searched, failure)
+    listed = describe_found([*search_backups(inventory, remotes, runs), *stored], searched)
+    return with_remedy(diagnosis, old, old.remedy, failure, listed)
 
 
 def search_bucket(inventory: Inventory) -> tuple[list[FoundSnapshot], str]:
@@ -204,9 +206,8 @@ def _identify(paths: Iterable[Path]) -> list[SnapshotFile]:
         with suppress(OSError), path.open("rb") as file:
             if found := format_of(file.read(MAGIC_BYTES)):
                 stat = path.stat()
-                files[path.resolve()] = SnapshotFile(
-                    str(path), stat.st_size, time.time() - stat.st_mtime, found != DATABASE
-                )
+                age = time.time() - stat.st_mtime
+                files[path.resolve()] = SnapshotFile(str(path), stat.st_size, age, found != DATABASE)
     return sorted(files.values(), key=lambda one: one.age)[:NEWEST]
 
 
@@ -227,7 +228,6 @@ def _read_all(files: Iterable[SnapshotFile], remote: Remote | None, deadline: fl
 
 
 def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[Db, int]:
-    """Return the summary and the size of the database in a file."""
     path = Path(file.path)
     if not file.is_packed:
         parent, name = posixpath.split(file.path)

@@ -59,8 +59,6 @@ class Destination:
 
 @dataclass(frozen=True)
 class Upload:
-    """The copy of a snapshot on one host."""
-
     remote: Remote
     snapshot: Snapshot
     directory: PurePosixPath
