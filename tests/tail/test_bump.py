@@ -15,9 +15,9 @@ from requorum.etcd.storage.backend import read_image
 from requorum.facts.bump import parse_forced_copy
 from requorum.facts.marker import DatabaseBump
 from requorum.procedures.bump import changes as bump
-from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.members import BUMP, KEYS, FakeRemote, ctl, everything, put
+from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_copy_comparison import facts_of
-from tests.tail.test_snapshot_restore import BUMP, KEYS, FakeRemote, ctl, put
 
 
 class FakeHost(FakeRemote):
@@ -25,10 +25,6 @@ class FakeHost(FakeRemote):
 
     def run(self, script, *, seconds, stdin=b"", **_):
         return super().run(script.replace("! etcd_lives", "true"), seconds=seconds, stdin=stdin)
-
-
-def everything(member: Member, revision: int = 0) -> dict:
-    return member.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
 
 
 def join(cluster: Cluster, member: Member) -> Member:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum import cli
+from tests.tail.members import ctl, put, save
 from tests.tail.tail_cluster import Cluster, Etcd
-from tests.tail.test_snapshot_restore import ctl, put, save
 from tests.tail.test_sources import stop_and_copy
 from tests.unit.plugin.output.test_history_cascades import OWNERS, deleted_definition
 

@@ -18,8 +18,8 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote
+from tests.tail.members import BUMP, FakeRemote, ctl, filled, put, restored, save
 from tests.tail.tail_cluster import Etcd, Member
-from tests.tail.test_snapshot_restore import BUMP, FakeRemote, ctl, filled, put, restored, save
 from tests.unit.builders import conf, facts, machine
 
 BY_HASHKV, BY_CHECKSUM = "endpoint hashkv", "| cksum"

@@ -31,10 +31,10 @@ from requorum.procedures.restore.salvage.sandbox import DIRECTORY, HostSandbox
 from requorum.remote import Remote
 from requorum.salvage.advice import RECOVERY
 from requorum.salvage.sandbox import RESULT
+from tests.tail.members import BUMP, compare, ctl, matches, put, restored, save
 from tests.tail.tail_cluster import Client, Cluster, Etcd, Member, b64, free_port
 from tests.tail.tail_host import LocalHost, facts_of
 from tests.tail.tail_load import Writer
-from tests.tail.test_snapshot_restore import BUMP, compare, ctl, matches, put, restored, save
 
 FAST = ("--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=40")
 SEEDS, SEEDS_IN_CI = 100, 3

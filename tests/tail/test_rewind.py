@@ -19,10 +19,9 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.timeline import read_timeline
 from requorum.plugin.output.history import describe_history
 from requorum.salvage.rewind import LEASE_SECONDS, NOT_REWOUND
+from tests.tail.members import ctl, everything, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, b64
 from tests.tail.tail_load import Writer
-from tests.tail.test_bump import everything
-from tests.tail.test_snapshot_restore import ctl, put, restored, save
 from tests.tail.test_sources import stop_and_copy
 from tests.unit.builders import DEAF
 from tests.unit.procedures.restore.fake_hosts import FakeHosts

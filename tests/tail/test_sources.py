@@ -18,10 +18,10 @@ from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.plugin.output.history import describe_history
 from requorum.procedures.restore.snapshots import search
 from requorum.remote import LocalDiskFullError
+from tests.tail.members import BUMP, ctl, everything, put, restored, save
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.tail_load import Writer
-from tests.tail.test_bump import everything, stop_and_stage
-from tests.tail.test_snapshot_restore import BUMP, ctl, put, restored, save
+from tests.tail.test_bump import stop_and_stage
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.procedures.restore.fake_hosts import FakeHosts, FakeRemote
 

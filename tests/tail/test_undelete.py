@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -15,34 +14,15 @@ from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
 from requorum.facts.state.transactions import Pair, find_ended_leases, prefix_end, read_range
 from requorum.procedures.undelete.changes import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
-from requorum.remote import Remote, RemoteError, Result
+from requorum.remote import Remote, RemoteError
+from tests.tail.members import FakeRemote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 
 ODD = [Pair(b"\0", b""), Pair(b"--help", b"-x"), Pair(b"a\") = '\n", b"\\"), Pair(b"\xff\xff", bytes(range(256)))]
 
 
-@dataclass
-class FakeRemote:
-    """Runs scripts on this machine, and keeps what the journal would record."""
-
-    path: str
-    port: int
-    cap: int = 1 << 26
-    name: str = "etcd-0"
-    recorded: list[str] = field(default_factory=list)
-
-    def run(self, script: str, *, seconds: float, stdin: bytes = b"", change: bool = False) -> Result:
-        env = {"PATH": self.path, "etcd_client_urls": f"http://127.0.0.1:{self.port}"}
-        done = subprocess.run(
-            ["bash", "-c", script], input=stdin, env=env, capture_output=True, timeout=seconds, check=False
-        )
-        out, errors = done.stdout.decode(), done.stderr.decode()
-        self.recorded += [script, errors]
-        return Result(script, done.returncode, out[: self.cap], errors, 0, len(out) > self.cap)
-
-
 def remote_of(member: Member, cap: int = 1 << 26) -> Remote:
-    return cast(Remote, FakeRemote(member.etcd.path, member.client_port, cap))
+    return cast(Remote, FakeRemote(member, cap=cap))
 
 
 def write(remote: Remote, pairs: list[Pair]) -> dict[bytes, str]:
@@ -67,6 +47,8 @@ def test_any_bytes_survive(members: list[Member]) -> None:
         for one in ODD:
             assert member.client().call("kv/range", key=b64(one.key))["kvs"][0].get("value", "") == b64(one.value)
             assert read_range(remote_of(member), one.key, prefix_end(one.key)) == [one]
+        member.client().call("kv/put", key=b64(b"--help"), value=b64(b"again"))
+        assert [one.version for one in read_range(remote_of(member), b"\0", b"a")] == [1, 2]
 
 
 def test_a_new_key_or_an_ended_lease_does_not_drop_or_reorder_the_others(members: list[Member]) -> None:
@@ -112,7 +94,7 @@ def test_an_error_that_quotes_a_value_stays_on_the_host(tmp_path: Path) -> None:
     fake = tmp_path / "etcdctl"
     fake.write_text("#!/bin/sh\ncat >&2; exit 1\n")
     fake.chmod(0o755)
-    remote = FakeRemote(f"{tmp_path}:/usr/bin:/bin", 0)
+    remote = FakeRemote(SimpleNamespace(etcd=SimpleNamespace(path=f"{tmp_path}:/usr/bin:/bin"), client_port=0))
     with pytest.raises(ChangeFailedError, match="not shown"):
         write(cast(Remote, remote), [Pair(b"k", b"etcdserver: hunter")])
-    assert "hunter" not in "".join(remote.recorded)
+    assert "hunter" not in "".join(remote.scripts + remote.errors)
