@@ -45,6 +45,9 @@ _SAFE_NAME = re.compile(r"[A-Za-z0-9.:*_-]+")
 _FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 
 
+REPAIR = "certificates"
+"""The name of the repair that replaces expired or wrong certificates."""
+
 _MAX_SIGNER_SKEW_SECONDS = 60
 """How far the signer's clock may be from that of a host that only has to accept the new certificate."""
 

@@ -19,7 +19,7 @@ from requorum.diagnosis.endpoints import (
     host_of_url,
     uses_own_member,
 )
-from requorum.diagnosis.preflight.certificates import Renewal
+from requorum.diagnosis.preflight.certificates import REPAIR
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.fixtures.client_host import ClientHost
@@ -159,7 +159,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
         Kubernetes' own certificates expire on the same day as etcd's, and a repair replaces only etcd's.
         """
-        is_repair = self._cluster.diagnosis.has_plan(Renewal)
+        is_repair = any(work.name == REPAIR for work in self._cluster.diagnosis.repairs)
         return not self.surveyed(name).missing and not (is_repair and self._left_expired(name))
 
     def obstacles(self, name: str) -> list[Problem]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from requorum.diagnosis.preflight.certificates import CertificateOrder, Renewal, begun_kinds, configured_kinds
+from requorum.diagnosis.preflight.certificates import REPAIR, CertificateOrder, Renewal, begun_kinds, configured_kinds
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
@@ -31,7 +31,7 @@ _FAULTY_PEER = "faulty peer certificate"
 class CertificateRepair(Repair):
     """Issues the certificates. The steps that start members, or those of a recovery, do the rest."""
 
-    name = "certificates"
+    name = REPAIR
     title = "Replace expired or wrong certificates"
     steps_file = "test_wrong_certificates.py"
     no_return = "a member's first response with its new certificates"
@@ -226,5 +226,5 @@ class CertificateRepair(Repair):
 
 def unresponsive_members(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the members that are running, and are expected to respond once they have their new certificates."""
-    hosts = [name for work in found.repairs if work.name == CertificateRepair.name for name in work.hosts]
+    hosts = [name for work in found.repairs if work.name == REPAIR for name in work.hosts]
     return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]
