@@ -66,7 +66,6 @@ class ClientState(ABC):
     role: ClassVar[str]
     """The role of the hosts on which this client is in use."""
     path: ClassVar[str]
-    """The configuration file."""
     original_path: ClassVar[str]
     """Where a recovery saves the original file until it lists every member again."""
     restart_files: ClassVar[Mapping[str, str]]

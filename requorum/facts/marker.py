@@ -101,8 +101,6 @@ class Baseline:
 
 @dataclass(frozen=True, slots=True)
 class RestoredMember:
-    """An initial member of a restored cluster."""
-
     host: str
     name: str
     peer_urls: tuple[str, ...]
@@ -295,7 +293,6 @@ def is_learner(line: str) -> bool:
 
 
 def line_of(number: int, peer_urls: Iterable[str], *, learner: bool) -> str:
-    """Return the line of `Marker.members` for a member."""
     return f"{number:x} {','.join(sorted(peer_urls))}{_LEARNER * learner}"
 
 

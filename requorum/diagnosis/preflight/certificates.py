@@ -427,7 +427,6 @@ def _plain_signer(facts: HostFacts, key: CaKey, trusted: Sequence[x509.Certifica
 
 
 def explain_no_signer(faults: Sequence[str], directory: str = ca.FOLDER) -> tuple[str, str]:
-    """Return why no host can sign, and the remedy."""
     if faults:
         return "\n".join(["The CA cannot sign.", *faults]), "Repair the CA."
     return (

@@ -78,7 +78,6 @@ class ComposeState:
     """What may start a Compose service's container."""
 
     is_engine_up: bool = True
-    """Docker is running and responds."""
     restart: str = "no"
     """The restart policy of the existing container, which may differ from that of the Compose file."""
     policy_files: tuple[str, ...] = ()

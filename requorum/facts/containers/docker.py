@@ -89,7 +89,6 @@ class Container:
     status: str
     """Docker's word, such as `running` or `exited`; `unknown` if Docker is stopped."""
     restart: str = "no"
-    """The name of the restart policy."""
     created: Created = field(default_factory=Created)
     """What it was created from, without what Requorum adds for a forced start."""
     labels: Mapping[str, str] = field(default_factory=dict, repr=False)

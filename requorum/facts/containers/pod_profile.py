@@ -16,7 +16,6 @@ class PodProfile:
     aside_directory: str
     """Where an operator keeps the manifest of a stopped pod. A manifest there is not a fence."""
     node_units: tuple[str, ...]
-    """The names that the kubelet's unit may have."""
 
     @property
     def manifest(self) -> str:

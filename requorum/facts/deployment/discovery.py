@@ -243,7 +243,6 @@ class Candidate:
 
     @property
     def is_fenced(self) -> bool:
-        """A recovery has fenced it."""
         return any(path.endswith("/requorum-fence.conf") for path in self.files)
 
     @property

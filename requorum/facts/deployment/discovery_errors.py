@@ -25,6 +25,5 @@ class UnreadFileError(Exception):
 
 
 def unreadable_file(host: str, path: str, reason: str) -> DiscoveryError:
-    """Return the error for a file of etcd's settings that exists but cannot be read."""
     remedy = NEEDS_ROOT if "Permission denied" in reason else "Make the file readable, then run the same command again."
     return DiscoveryError(Problem("config-unreadable", host, f"{path} cannot be read: {reason}.", remedy))

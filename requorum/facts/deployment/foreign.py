@@ -122,7 +122,6 @@ def _listed(containers: Sequence[Container]) -> str:
 
 
 def _other_containers(found: Discovered, images: Sequence[str]) -> list[str]:
-    """Describe the signs of a container that Docker does not list."""
     units = [
         f"{unit.name} uses `{start[1]}`"
         for unit in found.candidates
@@ -176,7 +175,6 @@ def _undescribed(host: str, evidence: str, containers: Sequence[Container]) -> P
 
 
 def rootless(host: str, evidence: str) -> Problem:
-    """Return the refusal of an etcd that a user other than root runs with Podman."""
     return Problem(
         "runtime-unsupported",
         host,

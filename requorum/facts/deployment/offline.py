@@ -23,7 +23,6 @@ def salvage_command(*paths: str) -> str:
 
 
 def advise_salvage(*paths: str) -> str:
-    """Return the lines of a remedy that make a snapshot from a host's data directories."""
     return (
         f"To make a snapshot from etcd's data, run this on the host while etcd is stopped, or on a copy ({GUIDE}):\n"
         f"  {salvage_command(*paths)}"

@@ -14,7 +14,6 @@ from requorum.facts.containers.docker import project_of
 from requorum.facts.deployment.runtime import IMAGE_UNITS, TOOLS
 
 TLS_FILES = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
-"""The settings that name a certificate, key or CA bundle."""
 
 TRUE = ("1", "t", "T", "TRUE", "true", "True")
 """The values that etcd reads as true, following Go's strconv.ParseBool."""

@@ -32,7 +32,6 @@ NO_TOOLS = f"{TOOLS}/none"
 """Exists if extraction failed and the host's own binaries are used. Contains the ID of the process that tried."""
 
 BIN_DIRECTORIES = "usr/bin usr/local/bin bin opt/bitnami/etcd/bin"
-"""Where to look for binaries in an image."""
 
 _UNIT_ROOTS = "/etc /run /usr/lib /lib"
 SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
@@ -274,7 +273,6 @@ class RuntimeFacts:
 
     @property
     def uses_image(self) -> bool:
-        """Whether etcd's binaries come from a container image."""
         return self.kind != "service"
 
     @property

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
 FULL_DISK_ERRORS = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
-"""The error messages with which commands and etcd report a full disk."""
 
 MEASURE = r"""
 measure() {  # The device and the mount point may contain spaces, so the columns are counted from the percentage.

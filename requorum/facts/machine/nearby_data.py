@@ -66,8 +66,6 @@ BACKUP`.
 
 @dataclass(frozen=True, slots=True)
 class NearbyData:
-    """etcd data found in a directory near the configured one."""
-
     folder: str
     data: DataDir
     shared: frozenset[str] = frozenset()

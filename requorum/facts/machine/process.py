@@ -118,7 +118,6 @@ class OpenFile:
 
     @property
     def is_database(self) -> bool:
-        """Whether it is the database rather than a WAL segment."""
         return self.name == "db"
 
     @property

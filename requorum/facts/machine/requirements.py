@@ -24,7 +24,6 @@ PACKAGES = {
     "util-linux": "flock mount setpriv unshare",
 }
 PACKAGE_OF = {program: package for package, programs in PACKAGES.items() for program in programs.split()}
-"""The programs that the survey looks for, each with the package that provides it."""
 
 MISSING = f"""missing=
 for name in {" ".join(PACKAGE_OF)}; do

@@ -155,7 +155,6 @@ _RECORDED = frozenset({
 
 
 def recorded(output: str) -> str:
-    """Return what may be recorded of the output of `COMMAND`."""
     lines = []
     for line in output.splitlines():
         name, _, value = line.partition("=")

@@ -279,7 +279,6 @@ class Inaccessible:
 
     @property
     def remedy(self) -> str:
-        """The advice, with the command on a line of its own."""
         return f"{self.advice}:\n  {self.command}" if self.command else f"{self.advice}."
 
     def __str__(self) -> str:

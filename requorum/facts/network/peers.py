@@ -108,7 +108,6 @@ class Link:
 
 
 def can_probe(url: str) -> bool:
-    """Return whether a URL has a host and a TCP port."""
     return url.startswith("http") and is_url(url) and bool(urlsplit(url).port)
 
 
@@ -137,7 +136,6 @@ def parse(output: str, source: str, targets: Sequence[tuple[str, str]]) -> tuple
 
 
 def format_table(links: Iterable[Link]) -> str:
-    """Return who reaches whom, as indented lines."""
     rows = [("FROM", "TO", "PEER URL", "RESULT")]
     rows += [(x.source, x.target, x.url, x.outcome.value + f" ({x.reason})" * bool(x.reason)) for x in links]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

@@ -55,5 +55,4 @@ class Listener(NamedTuple):
 
 
 def parse_listeners(output: str) -> tuple[Listener, ...]:
-    """Return the listeners whose process is visible, ordered by port."""
     return tuple(sorted({Listener(int(port), int(pid), program) for port, program, pid in _LISTENER.findall(output)}))

@@ -75,8 +75,6 @@ class CaKey:
 
 @dataclass(frozen=True, slots=True)
 class Ca:
-    """The content of the CA directory on one host."""
-
     there: bool = False
     """The directory exists. It is empty on etcd hosts that do not have the CA."""
     certificate: bytes = b""
@@ -84,7 +82,6 @@ class Ca:
     public: bytes = b""
     """The public part of ca.key, in PEM."""
     missing: tuple[str, ...] = ()
-    """Files that a CA needs and that do not exist."""
     sections: frozenset[str] = frozenset()
     """The sections of openssl.cnf."""
     settings: tuple[tuple[str, str], ...] = ()

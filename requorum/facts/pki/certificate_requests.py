@@ -28,8 +28,6 @@ done
 
 @dataclass(frozen=True, slots=True)
 class CertificateRequests:
-    """The content of FOLDER on one host."""
-
     there: bool = False
     requests: tuple[tuple[str, str], ...] = ()
     """The kind and PEM text of each signing request whose key also exists."""

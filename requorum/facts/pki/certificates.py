@@ -111,8 +111,6 @@ done
 
 @dataclass(frozen=True, slots=True)
 class CertificateFile:
-    """A certificate, key or CA bundle that a setting refers to."""
-
     setting: str
     path: str
     readable: bool
@@ -234,7 +232,6 @@ class Certificates:
         ]
 
     def exposed_keys(self, host: str) -> list[Problem]:
-        """Return a problem for each private key that every user of the host can access."""
         return [
             Problem(
                 "private-key-exposed",
@@ -307,7 +304,6 @@ def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]
 def _validity_problem(
     host: str, subject: str, certificate: x509.Certificate, now: datetime, if_expired: str
 ) -> Problem:
-    """Describe a certificate that is not valid at the time `now`."""
     start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     clock = f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
     if now > end:
@@ -352,7 +348,6 @@ def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certific
 
 
 def has_issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
-    """Return whether a CA has signed a certificate directly."""
     try:
         leaf.verify_directly_issued_by(ca)
     except (ValueError, TypeError, InvalidSignature):

@@ -93,20 +93,16 @@ class Member:
 
     @property
     def hex_id(self) -> str:
-        """The ID as etcdctl prints it."""
         return f"{self.id:x}"
 
 
 @dataclass(frozen=True, slots=True)
 class MemberList:
-    """The membership as one member reports it."""
-
     cluster_id: int
     members: tuple[Member, ...]
 
     @property
     def voters(self) -> tuple[Member, ...]:
-        """The members that count towards quorum."""
         return tuple(member for member in self.members if not member.is_learner)
 
     @property

@@ -94,9 +94,7 @@ class V2:
     there: bool = False
     """The host has an etcdctl at the moment."""
     supports_v2: bool = False
-    """That etcdctl supports the v2 API."""
     supports_backup: bool = False
-    """That etcdctl has the v2 `backup` command."""
     asked: bool = False
     """The member was running, so it was queried."""
     served: bool = False

@@ -37,7 +37,6 @@ SIGNED = "/run/requorum-certificates"
 
 
 def signed_path(request: str) -> str:
-    """Return the path of the certificate that `SignWithKey` has signed for a request."""
     return f"{SIGNED}/{hashlib.sha256(request.encode()).hexdigest()[:32]}.crt"
 
 

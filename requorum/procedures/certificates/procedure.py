@@ -152,7 +152,6 @@ class CertificateRepair(Repair):
         return "Expired or wrong certificates will be replaced. The new ones keep the names that are right."
 
     def consequences(self) -> Iterator[Item]:
-        """Yield the faults, and which running members are restarted."""
         yield from super().consequences()
         faults = list(self.findings())
         for name in dict.fromkeys(fault.host for fault in faults):

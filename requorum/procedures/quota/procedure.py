@@ -139,7 +139,6 @@ class FreeSpace(Repair):
 
     @property
     def members(self) -> list[str]:
-        """The result of `select` for this run."""
         return self.select(self.run)
 
     def check_below_quota(self, current: HostFacts) -> list[Problem]:
@@ -201,7 +200,6 @@ class RaiseQuota(Repair):
         return fits and self.is_better_after_joins(self.run)
 
     def describe(self) -> str:
-        """Name the quota, and say whether a restart interrupts the cluster."""
         if not FreeSpace(self.run).members:
             pause = "" if can_spare_a_member(self.run, Moment.AFTER_JOINS) else f" {PAUSE_NOTICE}"
         elif self.is_better_after_joins(self.run):
