@@ -43,8 +43,6 @@ def log_in(endpoint: Endpoint, transport: paramiko.Transport, on_locked: OnLocke
 
 
 class _Login:
-    """One login, and the record of its attempts."""
-
     def __init__(self, endpoint: Endpoint, transport: paramiko.Transport, on_locked: OnLocked | None) -> None:
         self._endpoint, self._transport, self._on_locked = endpoint, transport, on_locked
         self._methods: Sequence[str] = ()  # those that the host offers at this point

@@ -40,7 +40,6 @@ def from_line(line: bytes) -> bytes | None:
 
 
 def as_blob(key: SSHCertPublicKeyTypes) -> bytes:
-    """Return a public key in wire format."""
     return base64.b64decode(key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1])
 
 

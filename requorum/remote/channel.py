@@ -109,8 +109,6 @@ class CappedBuffer:
 
 
 class Digest:
-    """Forward every byte and hash it."""
-
     def __init__(self, write: Callable[[bytes], object]) -> None:
         self._write = write
         self._hash = hashlib.sha256()

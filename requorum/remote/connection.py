@@ -366,8 +366,6 @@ def _drain(channel: paramiko.Channel, stdout: Sink, stderr: Sink) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class SshSession:
-    """A `Session` over SSH."""
-
     channel: paramiko.Channel
 
     def relay(self, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:

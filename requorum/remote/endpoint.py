@@ -23,8 +23,6 @@ _DEFAULT_KNOWN_HOSTS = {
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """One SSH server and everything needed to log in to it."""
-
     host: str
     """Its name in the inventory or, for a jump host, in ssh_config."""
     address: str

@@ -21,8 +21,6 @@ _MAX_BYTES = 4096
 
 @dataclass(frozen=True, slots=True)
 class EtcdLogin:
-    """The credentials for etcd on one host."""
-
     auth: EtcdAuth | None = None
 
     @property

@@ -30,8 +30,6 @@ _POLL_MILLISECONDS = 200  # how soon a reader notices that another thread has cl
 
 
 class LocalConnection:
-    """A `Connection` to this machine."""
-
     def __init__(self, host: Host) -> None:
         """Raises RemoteError if the host is another machine."""
         if mismatch := describe_mismatch(host):

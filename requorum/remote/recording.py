@@ -21,8 +21,6 @@ _CONTENT = re.compile(r"(?<=printf %s )\S+(?= \| base64 -d)|(?<![A-Za-z0-9+/])[A
 
 
 class _Declared(str):
-    """A command with the filter for its output."""
-
     output_filter: OutputFilter
 
 

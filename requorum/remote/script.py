@@ -95,7 +95,6 @@ def exports(variables: Mapping[str, str]) -> str:
 
 
 def sudo_prompt(mark: str) -> bytes:
-    """Return what sudo prints when it asks for the password."""
     return f"{mark}-%-password:".encode()
 
 

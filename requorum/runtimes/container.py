@@ -41,8 +41,6 @@ _GUARD = "# Requorum forces a new cluster by etcd.conf, and takes this away with
 
 @dataclass(frozen=True)
 class Container(UnitRuntime):
-    """The `Runtime` for an etcd that a unit runs with Docker or Podman."""
-
     name = "container"
     env_dialect = Dialect.DOCKER
 

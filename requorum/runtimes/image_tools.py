@@ -117,8 +117,6 @@ echo {quote(self.image)} > {TOOLS_IMAGE}.part && sync {TOOLS_IMAGE}.part && mv -
 
 @dataclass(frozen=True)
 class RemoveTools(Change):
-    """Remove what `ExtractTools` has copied."""
-
     def describe(self) -> str:
         return f"rm -r {TOOLS}"
 

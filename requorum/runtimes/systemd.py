@@ -24,8 +24,6 @@ _CONTAINER_SCOPE = re.compile(r"(docker|runc|libpod|crio|cri-containerd)-.*\.sco
 
 @dataclass(frozen=True)
 class Systemd(UnitRuntime):
-    """The `Runtime` for an etcd that a unit runs on the host itself."""
-
     name = "service"
     env_dialect = Dialect.SYSTEMD
     needs_container_engine = False

@@ -43,8 +43,6 @@ _DROP_IN = (
 
 
 class UnitRuntime(Runtime):
-    """The shared part of a `Runtime` in which a systemd unit starts and stops etcd."""
-
     def definition_files(self, facts: HostFacts) -> tuple[str, ...]:
         return facts.unit.fragment, *facts.unit.drop_ins, *facts.unit.environment_files
 

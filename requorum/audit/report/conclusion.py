@@ -23,8 +23,6 @@ _Outcome = tuple[Tone, str, str, str]
 
 @dataclass(frozen=True, slots=True)
 class Conclusion:
-    """What the top of the report says."""
-
     tone: Tone
     headline: str
     """The outcome in a few capitalised words, such as RECOVERED."""

@@ -59,8 +59,6 @@ class NoteReport:
 
 @dataclass(frozen=True, slots=True)
 class AttachmentReport:
-    """A file that site code attached."""
-
     at: str
     attached: Attached
 

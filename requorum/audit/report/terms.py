@@ -7,8 +7,6 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """How the terminal and the report word a procedure."""
-
     noun: str
     done: str
     """The headline of a run that has succeeded."""

@@ -47,7 +47,6 @@ def outcome_line(ended: Ended, answer: str, terms: Terms = RECOVERY) -> tuple[st
 
 
 def blocking_problems(run: Run) -> tuple[Problem, ...]:
-    """Return the problems that keep this run from acting."""
     refusal = Procedures(run).leading.refusal
     return refusal.problems if refusal else ()
 

@@ -144,7 +144,6 @@ class Barriers:
         return self._group
 
     def began(self, index: int) -> None:
-        """Note that an item was released."""
         self._begun.add(index)
 
     def began_early(self, nodeids: Iterable[str]) -> None:
@@ -228,7 +227,6 @@ class Barriers:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """Give an interrupted run the matching exit status."""
         if self._was_interrupted:
             session.exitstatus = pytest.ExitCode.INTERRUPTED
 

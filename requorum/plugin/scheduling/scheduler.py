@@ -224,5 +224,4 @@ class Lanes:
         raise RuntimeError(f"{item} cannot be rerun: a step starts at most once per run")
 
     def remove_pending_tests_from_node(self, node: WorkerController, indices: Sequence[int]) -> None:
-        """Refuse to move items to another lane."""
         raise RuntimeError(f"items {list(indices)} cannot leave worker {node.gateway.id}: steps never change lanes")

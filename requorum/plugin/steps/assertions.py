@@ -19,8 +19,6 @@ _PLAIN = {"True": "yes", "False": "no", "None": "none", "": "nothing"}
 
 
 class ProblemsFoundError(AssertionError):
-    """A phase fails because of these problems."""
-
     def __init__(self, problems: Iterable[Problem], waited: float = 0) -> None:
         self.problems = tuple(dict.fromkeys(problems))
         self.waited = waited

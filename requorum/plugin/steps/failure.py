@@ -26,8 +26,6 @@ EFFECTS: dict[Effect, str] = {
 
 @dataclass(frozen=True)
 class Failure:
-    """Why a phase of a step failed."""
-
     phase: Phase
     effect: Effect
     host: str

@@ -49,8 +49,6 @@ class SaveContainerLog(SavePodLog):
 
 @dataclass(frozen=True)
 class Compose(Runtime):
-    """The `Runtime` for an etcd that Docker Compose has created."""
-
     name = "compose"
     env_dialect = Dialect.DOCKER
     has_own_unit = False
