@@ -154,5 +154,4 @@ class ClientState(ABC):
 
 
 def client_roles(facts: HasClients) -> set[str]:
-    """Return the roles that a host has because of the clients in use on it."""
     return {client.role for client in facts.clients.values() if client.in_use}

@@ -45,12 +45,10 @@ class Draft:
 
     @property
     def hosts(self) -> tuple[DraftHost, ...]:
-        """All hosts: the etcd hosts, then the client-only hosts."""
         return (*self.etcd, *self.clients)
 
 
 def template(ssh: Ssh) -> Draft:
-    """Return a draft with three placeholder hosts."""
     hosts = tuple(DraftHost(f"etcd-{n}.example.com", f"192.0.2.{10 + n}", ssh, is_guess=True) for n in range(3))
     return Draft("as a template", hosts, notes=("The hosts are placeholders. Replace their names and addresses.",))
 

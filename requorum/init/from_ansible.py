@@ -10,8 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from requorum.init.ansible.login import Translator, is_true, read_defaults
-from requorum.init.ansible.source import Source, load_source
-from requorum.init.ansible.variables import Resolver
+from requorum.init.ansible.source import Resolver, Source, load_source
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import InitError
 from requorum.inventory import MAX_HOSTS, Ssh

@@ -80,7 +80,6 @@ def _read_facts(host: DraftHost, unit: str = "") -> HostFacts:
 
 
 def _unreadable_error(error: RemoteError) -> MemberListError:
-    """Return the error for a host on which a command failed."""
     found = f"Expected {error.expected}; found {error.found.rstrip('.')}."
     return MemberListError(f"The member list could not be read from {error.host}.", found, error.advice)
 

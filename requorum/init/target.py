@@ -48,5 +48,4 @@ def parse_target(text: str) -> Target:
 
 
 def parse_port(text: str) -> int | None:
-    """Return a TCP port; None if the text is not one."""
     return int(text) if text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 1 << 16 else None

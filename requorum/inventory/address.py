@@ -86,7 +86,6 @@ def canonical_address(address: str) -> str:
 
 
 def parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """Return an IP address; None for any other text."""
     try:
         return ipaddress.ip_address(text)
     except ValueError:

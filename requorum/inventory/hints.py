@@ -82,7 +82,6 @@ def has_password(line: str) -> bool:
 
 
 def is_field(name: str) -> bool:
-    """Return whether a name is a field of any section."""
     return any(fold(name) == fold(field) for fields, _ in _PLACES for field in fields)
 
 

@@ -100,7 +100,6 @@ class Container:
 
     @property
     def is_in_use(self) -> bool:
-        """Whether it runs or has a restart policy."""
         return self.is_running or self.restart != "no"
 
     @property
@@ -127,7 +126,6 @@ class Container:
 
 
 def project_of(conf: EtcdConfig | None) -> Project | None:
-    """Return the Compose service that these settings were read from, if any."""
     return getattr(conf.source, "project", None) if conf else None
 
 

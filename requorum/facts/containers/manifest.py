@@ -169,7 +169,6 @@ def is_of_etcd(text: str, path: str = "") -> bool:
 
 
 def _scalars(node: yaml.Node) -> list[str]:
-    """Return every scalar value below a node, without the keys."""
     if isinstance(node, yaml.MappingNode):
         return [word for _, value in node.value for word in _scalars(value)]
     if isinstance(node, yaml.SequenceNode):

@@ -52,7 +52,6 @@ def ask_volumes(engine: str, names: Iterable[str], files: Files) -> None:
 
 
 def volumes_in(files: Files) -> dict[str, Volume]:
-    """Return the volumes that the engine has been asked about, by name."""
     answers = files.answers.items()
     return {topic.removeprefix("volume "): _volume(text) for topic, text in answers if topic.startswith("volume ")}
 

@@ -171,7 +171,6 @@ class Provisions:
     """Only root can write to some of the member's data. This is read only if etcd runs from an image."""
 
     def disk(self, place: str) -> Disk | None:
-        """Return the file system of `data`, `backup` or `wal`; None if it was not read."""
         return next((disk for disk in self.disks if disk.place == place), None)
 
 

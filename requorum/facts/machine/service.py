@@ -353,6 +353,5 @@ def _argv(value: str) -> str:
 
 
 def _values_of(output: str, key: str) -> tuple[str, ...]:
-    """Return the non-empty values of all `key=value` lines with this key."""
     lines = (line.partition("=") for line in output.splitlines())
     return tuple(value for name, _, value in lines if name == key and value)

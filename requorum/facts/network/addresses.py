@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
@@ -97,10 +98,8 @@ def parse_addresses(words: str) -> tuple[str, ...]:
     """Return the IP addresses among these words, in canonical form."""
     found = []
     for word in words.split():
-        try:
+        with suppress(ValueError):
             found.append(str(ip_address(word)))
-        except ValueError:
-            continue
     return tuple(dict.fromkeys(found))
 
 

@@ -35,7 +35,6 @@ class CertificateRequests:
     """The new certificates are installed."""
 
     def request(self, kind: str) -> str:
-        """Return the signing request of a kind; empty if there is none."""
         return dict(self.requests).get(kind, "")
 
 

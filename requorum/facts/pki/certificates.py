@@ -134,7 +134,6 @@ class Certificates:
     """The kinds that a repair is going to replace. They count as correct. The survey itself never sets this."""
 
     def file(self, setting: str) -> CertificateFile | None:
-        """Return the file of a setting; None if the setting is not set."""
         return next((f for f in self.files if f.setting == setting), None)
 
     def certificates_in(self, setting: str) -> list[x509.Certificate]:
@@ -282,7 +281,6 @@ def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_
 
 
 def replacement_advice() -> str:
-    """Return the remedy for a certificate that a new one would correct."""
     return (
         f"{invocation.name('recovery')} replaces it, provided that the CA is valid and its key is on an etcd host. "
         f"Otherwise see {RENEWAL}."

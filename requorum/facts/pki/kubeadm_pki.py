@@ -55,10 +55,5 @@ def parse(lines: Sequence[str]) -> KubeadmPki | None:
     if "directory" not in found or found.keys() - {"directory", *CLIENTS}:
         raise ValueError(f"expected lines about kubeadm's certificates, found {', '.join(found)[:200]}")
 
-    def decoded(name: str) -> bytes:
-        return base64.b64decode(found.get(name, ""), validate=True)
-
-    return KubeadmPki(
-        directory=found["directory"],
-        clients=tuple((kind, decoded(kind)) for kind in CLIENTS if kind in found),
-    )
+    clients = tuple((kind, base64.b64decode(found[kind], validate=True)) for kind in CLIENTS if kind in found)
+    return KubeadmPki(found["directory"], clients)

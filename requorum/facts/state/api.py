@@ -110,7 +110,6 @@ class MemberList:
         return len(self.voters) // 2 + 1
 
     def of(self, peer_urls: tuple[str, ...]) -> Member | None:
-        """Return the member that has one of these peer URLs."""
         return next((m for m in self.members if set(m.peer_urls) & set(peer_urls)), None)
 
 

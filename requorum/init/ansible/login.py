@@ -68,7 +68,6 @@ class Translator:
     """The options that ask for the passwords which the variables contain."""
 
     def host(self, name: str, own: Variables) -> DraftHost:
-        """Return the draft of the host with this name in Ansible and these variables."""
         variables = self.defaults | own
         address = self._address(name, variables)
         user = self.options.user or self._text(name, variables, USER, "user")

@@ -11,8 +11,7 @@ import pytest
 import yaml
 
 from requorum.init.ansible import login
-from requorum.init.ansible.source import read_source
-from requorum.init.ansible.variables import Resolver
+from requorum.init.ansible.source import Resolver, read_source
 from requorum.inventory import Inventory
 from tests.ansible_core import Ansible
 from tests.unit.init.conftest import Done, Init, write
