@@ -18,23 +18,5 @@ from requorum.procedures.quota import operations as space
 from requorum.procedures.restore import operations as restore
 from requorum.procedures.v2 import operations as v2
 
-__all__ = [
-    "addresses",
-    "backup",
-    "bump",
-    "certificates",
-    "etcd",
-    "fence",
-    "image_tools",
-    "manual_force",
-    "marker",
-    "membership",
-    "pod_log",
-    "restart",
-    "restore",
-    "space",
-    "v2",
-]
-
 # The steps of earlier releases find these among the other backups.
 vars(backup).update(back_up_v2=v2.back_up_v2, list_v2_keys=v2.list_v2_keys)

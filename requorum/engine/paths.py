@@ -7,15 +7,3 @@ from requorum.facts.marker import FORCED_PATH as FORCE_MARKER
 from requorum.facts.marker import PATH as RECOVERY_MARKER
 from requorum.facts.pki.certificate_requests import FOLDER as CERTIFICATE_REQUESTS
 from requorum.parsing.backup_names import SUMS as CHECKSUMS
-
-__all__ = [
-    "BACKUP_STEM",
-    "CERTIFICATE_REQUESTS",
-    "CHECKSUMS",
-    "FORCE_MARKER",
-    "MANIFEST",
-    "NO_TOOLS",
-    "RECOVERY_MARKER",
-    "SAVED_MANIFEST",
-    "TOOLS",
-]

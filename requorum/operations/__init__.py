@@ -12,16 +12,3 @@ from requorum.operations import (
     pod_log,
     restart,
 )
-
-__all__ = [
-    "addresses",
-    "backup",
-    "etcd",
-    "fence",
-    "image_tools",
-    "manual_force",
-    "marker",
-    "membership",
-    "pod_log",
-    "restart",
-]
