@@ -27,10 +27,6 @@ from requorum.problems import Problem
 ClientSurvey = Mapping[str, ClientHostFacts | UnreachableHost]
 
 
-def unreachable_client_hosts(client_hosts: ClientSurvey) -> tuple[str, ...]:
-    return tuple(name for name, facts in client_hosts.items() if isinstance(facts, UnreachableHost))
-
-
 def describe_unreachable_clients(inventory: Inventory, client_hosts: ClientSurvey) -> list[str]:
     return [
         f"The client-only host {name} is unreachable: {facts.reason.rstrip('.')}.\n{facts.advice}\n"

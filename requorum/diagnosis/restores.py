@@ -94,13 +94,10 @@ def find_unfinished(reached: Sequence[HostFacts]) -> RestoredCluster | None:
     """
     markers = [facts.marker for facts in reached if facts.marker and facts.restore]
     newest = max(markers, key=lambda marker: (marker.recovery, marker.forces), default=None)
-    if (
-        newest is None
-        or newest.forces
-        or any(f.restored_by and f.restored_by.recovery >= newest.recovery for f in reached)
-    ):
+    if newest is None or newest.forces:
         return None
-    return _describe(newest, reached)
+    is_finished = any(f.restored_by and f.restored_by.recovery >= newest.recovery for f in reached)
+    return None if is_finished else _describe(newest, reached)
 
 
 def find_resumable(reached: Sequence[HostFacts]) -> RestoredCluster | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from requorum.audit.journal.records import ChangeEnded
@@ -12,6 +11,7 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.marker import PATH, marker_test
 from requorum.remote import lock as hostlock
 from requorum.remote.control_lock import Lock, LockedError
+from requorum.threads import read_each
 
 
 def take_lock(run: Run, *, seconds: float) -> None:
@@ -71,11 +71,9 @@ def lock_all_hosts(run: Run) -> None:
 def lock_hosts(run: Run, reached: Mapping[str, AnyFacts]) -> None:
     """Lock these hosts, provided that their locks are as surveyed. Raises LockedError or RemoteError."""
 
-    def take(facts: AnyFacts) -> str:
-        return run.remotes[facts.name].hold(hostlock.claim(run.owner, facts.lock.line))
-
-    with ThreadPoolExecutor(max_workers=max(1, len(reached))) as pool:
-        replies = dict(zip(reached, pool.map(take, reached.values()), strict=True))
+    replies = read_each(
+        reached, lambda name: run.remotes[name].hold(hostlock.claim(run.owner, reached[name].lock.line))
+    )
     for name, reply in replies.items():
         status, _, rest = reply.partition(" ")
         if status == hostlock.BUSY:

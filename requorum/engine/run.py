@@ -23,7 +23,6 @@ from requorum.audit.journal.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.decisions import Decisions
 from requorum.diagnosis.bump import describe_second_cluster
-from requorum.diagnosis.client_hosts import unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.marker import make_marker
 from requorum.diagnosis.patroni import PatroniPlan
@@ -243,7 +242,7 @@ class Run:
 
     @property
     def unreachable_client_hosts(self) -> tuple[str, ...]:
-        return unreachable_client_hosts(self.client_hosts)
+        return tuple(name for name, facts in self.client_hosts.items() if isinstance(facts, UnreachableHost))
 
     @property
     def _unreachable_since_force(self) -> tuple[str, ...]:

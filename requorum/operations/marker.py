@@ -13,7 +13,6 @@ from requorum.diagnosis.preflight.stopped import START, is_stopped
 from requorum.diagnosis.restores import as_record, record_for
 from requorum.diagnosis.verdict.lineage import dropped_by_force
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
-from requorum.etcd.config.model import EtcdConfig
 from requorum.facts import marker
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts
@@ -51,15 +50,11 @@ def marker_for(
     is_started = any(work.name == START and facts.name in work.hosts for work in template.repairs)
     if is_started and unit.is_running and is_stopped(facts):  # an abort must not wait for an etcd that keeps exiting
         etcd = "failed"
-    baseline = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256, _files(conf))
+    files = {} if is_single_file(conf) else {**dict.fromkeys(editable_paths(conf), ""), **checksums(conf)}
+    baseline = Baseline(
+        etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256, tuple(sorted(files.items()))
+    )
     return replace(template, found=baseline)
-
-
-def _files(conf: EtcdConfig) -> tuple[tuple[str, str], ...]:
-    """Return `Baseline.files`."""
-    if is_single_file(conf):
-        return ()
-    return tuple(sorted({**dict.fromkeys(editable_paths(conf), ""), **checksums(conf)}.items()))
 
 
 def write_marker(

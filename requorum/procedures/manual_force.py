@@ -72,13 +72,9 @@ class ManualForceRepair(Repair):
         text = "--force-new-cluster will be removed from the settings. A member that runs with it will be restarted."
         if not all(can_spare_a_member(run, moment) for moment in self.restarts(run).values()):
             return f"{text} {PAUSE_NOTICE}"
-        if any(
-            manual_force.is_in_manifest(run.reached[name])
-            for name in unresponsive_members(run.current_diagnosis, run.reached)
-        ):
-            return (
-                f"{text} A pod that cannot be queried will be stopped first. Writes will pause if the quorum needs it."
-            )
+        unresponsive = unresponsive_members(run.current_diagnosis, run.reached)
+        if any(manual_force.is_in_manifest(run.reached[name]) for name in unresponsive):
+            text += " A pod that cannot be queried will be stopped first. Writes will pause if the quorum needs it."
         return text
 
     def findings(self) -> Iterator[Problem]:

@@ -90,11 +90,8 @@ class ReplaceMembers(Repair):
     def explain_verdict(self) -> str:
         """Return what `degraded` means if the member to replace still responds."""
         found, reached = self.run.diagnosis, self.run.reached
-        if (
-            found
-            and found.verdict is Verdict.DEGRADED
-            and any(reached[one.host].api.is_healthy for one in found.replaced)
-        ):
+        replaced = found.replaced if found and found.verdict is Verdict.DEGRADED else ()
+        if any(reached[one.host].api.is_healthy for one in replaced):
             return "The cluster has quorum, but a member has to be replaced."
         return super().explain_verdict()
 

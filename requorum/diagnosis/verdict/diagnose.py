@@ -288,8 +288,9 @@ def _diagnose(hosts: Hosts) -> Diagnosis:
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
     can_rejoin = hosts.healthy or any(not one.fault for one in hosts.candidates)
     found = replace(found, assessments=assessed if can_rejoin else unreplaced)
-    found = replace(found, proof=(*found.proof, *map(str, found.replaced)))
-    return _add_earlier_recoveries(_add_moves(found, hosts), hosts)
+    found = replace(found, proof=(*found.proof, *map(str, found.replaced), *addresses.describe_moves(hosts)))
+    found = found.refused(addresses.obstacles(hosts, found.survivor, (found.survivor, *found.joiners)))
+    return _add_earlier_recoveries(found, hosts)
 
 
 def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
@@ -408,12 +409,6 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
             if f.name not in hosts.having(Standing.APART)
         ),
     )
-
-
-def _add_moves(found: Diagnosis, hosts: Hosts) -> Diagnosis:
-    """Add the members whose addresses have changed, and refuse if one cannot run on its new address."""
-    found = replace(found, proof=(*found.proof, *addresses.describe_moves(hosts)))
-    return found.refused(addresses.obstacles(hosts, found.survivor, (found.survivor, *found.joiners)))
 
 
 def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:

@@ -337,15 +337,15 @@ def member_list_unknown(hosts: Hosts) -> list[Problem]:
     """Refuse to force or start members whose data does not show who is a member."""
     conflicts = {f.name: f.data.membership_conflict for f in hosts.current if f.data and not f.data.error}
     reasons = [f"The database of {name} {conflict}." for name, conflict in conflicts.items() if conflict]
+    if not reasons or not hosts.candidates:
+        return []
     summary = lines(
         "The member list cannot be determined.",
         "A database made by `etcdctl snapshot restore` also lists the members from before the restore.",
         "The WAL no longer reaches back that far, and no file member/snap/*.snap tells them from the current members.",
         *reasons,
     )
-    return (
-        [ask_for_salvage("member-list-unknown", summary, hosts.candidates[0])] if reasons and hosts.candidates else []
-    )
+    return [ask_for_salvage("member-list-unknown", summary, hosts.candidates[0])]
 
 
 def corrupt_alarm_on_disk(hosts: Hosts) -> list[Problem]:

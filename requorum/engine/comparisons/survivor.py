@@ -77,10 +77,8 @@ def _read_forced_copy(cluster: Cluster) -> ForcedCopy | None:
     if cluster.marker.database_bump is None:
         return None
     remote = cluster.run.remotes[cluster.survivor.name]
-    result = remote.run(
-        f"cat {shlex.quote(forced_copy_path(cluster))}", seconds=30
-    )  # not recorded: the output has keys
-    copy = parse_forced_copy(result.stdout)
+    command = f"cat {shlex.quote(forced_copy_path(cluster))}"  # not recorded: the output has keys
+    copy = parse_forced_copy(remote.run(command, seconds=30).stdout)
     return copy if copy and cluster.survivor.status.revision >= copy.bumped else None
 
 

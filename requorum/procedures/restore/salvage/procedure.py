@@ -141,13 +141,12 @@ class SalvageProcedure(RestoreProcedure):
 
     def remarks(self) -> Iterator[str]:
         """Yield why the options have no effect, if the cluster already comes from them."""
+        is_repeated = self.run.current_diagnosis.plan(RestorePlan).is_already_restored
         if not self._is_replaying:
             yield from super().remarks()
-        elif (
-            self.run.current_diagnosis.plan(RestorePlan).is_already_restored and self.run.request.to_revision == RESCUE
-        ):
+        elif is_repeated and self.run.request.to_revision == RESCUE:
             yield salvage.ALREADY_RESCUED
-        elif self.run.current_diagnosis.plan(RestorePlan).is_already_restored:
+        elif is_repeated:
             present = find_restored_cluster(list(self.run.reached.values()))
             rebuilt_at = present.restore.revision + present.restore.bump if present else 0
             revisions = [one.api.status.revision for one in present.hosts if one.api.status] if present else []
