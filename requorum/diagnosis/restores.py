@@ -48,7 +48,6 @@ class RestoredCluster:
 
     @property
     def is_serving(self) -> bool:
-        """Whether it has quorum."""
         return any(facts.api.is_healthy for facts in self.hosts)
 
     @property

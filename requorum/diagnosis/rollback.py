@@ -43,7 +43,6 @@ class RollbackPlan:
 
     @property
     def advice(self) -> tuple[str, ...]:
-        """The remedies of the problems, without duplicates."""
         remedies = (*(problem.remedy for problem in self.problems), self.continuation)
         return tuple(dict.fromkeys(filter(None, remedies)))
 

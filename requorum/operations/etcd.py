@@ -344,7 +344,6 @@ def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Chan
 
 
 def _moves(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:
-    """Return each directory whose contents are moved aside, with its destination."""
     to, wal_dir = f"{facts.conf.data_dir}/{aside_directory(recovery)}", facts.conf.own_wal_dir
     return [(facts.conf.data_dir, to), *([(wal_dir, f"{to}/log")] if wal_dir else [])]
 

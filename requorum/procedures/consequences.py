@@ -74,7 +74,6 @@ def about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
 
 
 def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
-    """Yield what will happen to the histories that are not kept."""
     yield from about(
         diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
     )
@@ -88,7 +87,6 @@ def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
 
 
 def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
-    """Yield the hosts that will be fenced, are unreachable, or will lose their member."""
     to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
     yield from about(to_fence, "Fence", FENCE_NOTICE)
     if not to_fence:
@@ -110,7 +108,6 @@ def unreachable_client_hosts(run: Run) -> list[Item]:
 
 
 def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
-    """Yield the hosts whose members were removed earlier: those with data of their own, and those without."""
     emptied = [n for n in diagnosis.stale_members if n in run.reached and is_freshly_bootstrapped(run.reached[n])]
     with_data = [name for name in diagnosis.stale_members if name not in emptied]
     for hosts, label, text in (
@@ -146,7 +143,6 @@ def _joins(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
 
 
 def _runtime_changes(run: Run) -> Iterator[Item]:
-    """Yield the changes to liveness probes and to what starts at boot."""
     restore = "Restoring the probe at the end will restart the pod."
     restarted = run.hosts(Role.PROBED_SURVIVOR)
     running = [name for name in run.hosts(Role.PROBED_MEMBERS) if run.reached[name].unit.probed]

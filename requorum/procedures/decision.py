@@ -86,7 +86,6 @@ def _refuse_unknown_repairs(run: Run, found: Diagnosis) -> Diagnosis:
 
 
 def _add_outlook(run: Run, found: Diagnosis, denials: Sequence[Problem]) -> Diagnosis:
-    """Add to a refusal the problems that would follow its decisions, and the command that continues."""
     outlook = look_ahead(run, (found.rollback or found).problems, lambda other: (*denials, *find_problems(other)))
     if not (advice := outlook.advice(run.mode)):
         return found

@@ -412,7 +412,6 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
 
 
 def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
-    """Add the members that were removed earlier, and the writes that are lost with an earlier survivor."""
     stale = hosts.stale
     losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
     found = replace(

@@ -55,7 +55,6 @@ def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts])
 
 
 def _listed_urls(facts: HostFacts) -> tuple[str, ...]:
-    """Return the peer URLs that the member list has for this host's member, or else those of its settings."""
     own = [m.peer_urls for m in facts.data.members if m.id == facts.data.node_id] if facts.data else []
     return own[0] if own else facts.conf.peer_urls
 

@@ -199,7 +199,6 @@ def _unreachable_client(host: UnreachableHost) -> Problem:
 
 
 def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
-    """Return a problem if the survivor's marker is needed to restore it, and is gone."""
     if not is_marker_lost(marker, survey):
         return []
     return [
@@ -215,7 +214,6 @@ def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
 
 
 def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:
-    """Return a problem if the recovery has passed the point of no return, or may have."""
     if marker.restore:
         return _check_restore_not_started(marker, marker.restore, survey)
     survivor = survey.get(marker.survivor)
@@ -317,7 +315,6 @@ def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Su
 
 
 def _check_restorable(facts: HostFacts) -> list[Problem]:
-    """Return what prevents a host with a marker from being restored without guessing."""
     if facts.marker is None:
         return []
     baseline = facts.marker.found

@@ -132,7 +132,6 @@ class RestoreProcedure(Procedure):
         return [Problem("ca-unavailable", "", "No host has etcd's certificates or its CA.", advice)] if advice else []
 
     def _compare(self, snapshot: Snapshot) -> Diagnosis:
-        """Compare the hosts with the snapshot, and return the diagnosis with that knowledge."""
         inventory, survey = self.run.inventory, compare_hosts(self.run.surveyor, self.run.survey, snapshot)
         found = diagnose_restore(inventory, survey, snapshot)
         plan = replace(found.plan(RestorePlan), snapshot=snapshot, survey=survey)

@@ -133,7 +133,6 @@ class SnapshotSource:
 
     @cached_property
     def _plain(self) -> Path:
-        """Where a downloaded or decrypted file is kept."""
         (directory := self._temporary / "plain").mkdir()
         return directory / SNAPSHOT
 
