@@ -15,8 +15,8 @@ from typing import BinaryIO, Literal, NamedTuple
 from requorum import progress
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.backups.key_store import SnapshotStore
-from requorum.etcd.storage.backend import Db, buckets_of, revision_of, user_key
-from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, Bucket, Item, has_both_metas, newest_meta, page
+from requorum.etcd.storage.backend import Db, find_buckets, revision_of, user_key
+from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, Item, has_both_metas, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
@@ -254,7 +254,7 @@ class FreePages:
         harmless = max(harmless, (len(newest) - len(lost)) * stride)
         if len(lost) * stride > harmless:
             meta = newest_meta(self._image[:HEAD])
-            keys = buckets_of(list(scan(self._image, meta, Bucket(meta.root, None))))[b"key"]
+            keys = find_buckets(self._image, meta)[b"key"]
             lost.difference_update(zlib.crc32(user_key(record)) for _, _, record in scan(self._image, meta, keys))
         return len(lost) * stride if len(lost) * stride > harmless else 0
 

@@ -51,11 +51,6 @@ class Bump:
     """Why `bump_revision: true` cannot be honoured. The recovery must then be refused."""
 
     @property
-    def flags(self) -> tuple[str, ...]:
-        """The arguments for `snapshot restore`."""
-        return restore_flags(self.amount)
-
-    @property
     def clients_to_restart(self) -> str:
         """The clients that may miss events until they are restarted, as a noun phrase; empty if there are none."""
         if self.amount or self.reason is Reason.NOTHING_LOST:

@@ -40,10 +40,9 @@ def merge_edits(base: str, ours: str, theirs: str) -> str | None:
     lines, result = base.splitlines(keepends=True), theirs.splitlines(keepends=True)
     new = ours.splitlines(keepends=True)
     same = SequenceMatcher(None, lines, result, autojunk=False).get_matching_blocks()
+    changes = SequenceMatcher(None, lines, new, autojunk=False).get_opcodes()
     # Go backwards, so that the line numbers of the remaining changes stay valid.
-    for kind, start, end, new_start, new_end in reversed(
-        SequenceMatcher(None, lines, new, autojunk=False).get_opcodes()
-    ):
+    for kind, start, end, new_start, new_end in reversed(changes):
         if kind == "equal":
             continue
         shift = next((b - a for a, b, size in same if a <= start and end <= a + size and size), None)

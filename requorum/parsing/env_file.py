@@ -175,7 +175,6 @@ def _version_error(text: str, path: str, one: Assignment) -> EnvFileError:
 
 
 def _is_continued_comment(line: str) -> bool:
-    """Return whether a line is a comment whose line feed is escaped by a backslash."""
     content = line.removesuffix("\n")
     return content.lstrip()[:1] in ("#", ";") and (len(content) - len(content.rstrip("\\"))) % 2 == 1
 

@@ -44,7 +44,7 @@ def redact_file(path: str, text: str) -> str:
     if _UNIT_PATH.search(path):
         return redact_unit_file(text)
     if text.startswith("#!"):
-        return redact_script(text)
+        return _render(text, _script_marks(text))
     if path.endswith((".yaml", ".yml", ".json")) or is_yaml_mapping(text):
         return redact_yaml(text, shows_settings=True)
     return redact_unit_file(text) if _SECTION.search(text) else redact_env_file(text)
@@ -64,11 +64,6 @@ def redact_env_file(text: str) -> str:
                 if one.key in HARMLESS_VARIABLES or one.value.strip("="):
                     _show(marks, text.rfind(one.key, 0, one.start), one.start)
     return _render(text, marks)
-
-
-def redact_script(text: str) -> str:
-    """Return a shell script with only its variables' names, its long flags and the harmless values of both."""
-    return _render(text, _script_marks(text))
 
 
 def redact_unit_file(text: str) -> str:

@@ -103,7 +103,8 @@ def _remaining(pattern: str, keep: Collection[str]) -> list[str]:
 
 
 def _range(pattern: str) -> _Range | None:
-    if "[" not in pattern or _is_bracketed_address(pattern):
+    is_address = pattern.startswith("[") and pattern.endswith("]") and pattern.count(":") > 2
+    if "[" not in pattern or is_address:
         return None
     found = _RANGE.fullmatch(pattern)
     if found is None:
@@ -114,10 +115,6 @@ def _range(pattern: str) -> _Range | None:
     if step == 0:
         raise PatternError(f"{pattern!r} has a step of 0")
     return _Range(found["head"], _range_values(pattern, first, last, step), step, found["tail"])
-
-
-def _is_bracketed_address(pattern: str) -> bool:
-    return pattern.startswith("[") and pattern.endswith("]") and pattern.count(":") > 2
 
 
 def _range_values(pattern: str, first: str, last: str, step: int) -> tuple[str, ...]:

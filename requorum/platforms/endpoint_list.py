@@ -70,7 +70,6 @@ def _listed_hosts(host: str, client: ClientState, text: str, known: HostAddresse
 
 
 def edit_config(host: str, client: ClientState, text: str) -> list[ClientChange]:
-    """Return the change that gives a client's configuration this content, if it differs."""
     return [] if text == client.config.text else [EditFile(host, client.path, text, client.config.text)]
 
 

@@ -76,14 +76,11 @@ def compare_keys(
         )
         return votes > max(1, against)
 
-    def has_lost(one: Copy, other: Copy) -> bool:
-        return any(has_majority(other, one, key) for key in differing[one, other])
-
     def is_settled_by(losers: set[Copy]) -> bool:
         return len(losers) < len(involved) and all(losers.intersection(pair) for pair in disputes)
 
     involved = [one for one in copies if any(one in pair for pair in disputes)]
-    outvoted = {one for one, other in disputes if has_lost(one, other)}
+    outvoted = {one for one, other in disputes if any(has_majority(other, one, key) for key in differing[one, other])}
     if not is_settled_by(outvoted):
         outvoted = {one for one in involved if one is not preferred} if preferred in involved else set()
     return Disagreement(

@@ -64,7 +64,6 @@ class Base:
         return cls(snapshot.label, snapshot.consistent_index, snapshot.revision, snapshot.member_ids, None, snapshot)
 
     def with_summary(self, db: Db) -> Base:
-        """Return this base with the position and the members of its database."""
         ids = frozenset((*(member.id for member in db.members), *db.removed))
         return replace(
             self, index=db.consistent_index or 0, revision=db.revision, member_ids=ids, compacted=db.compact_revision

@@ -71,7 +71,6 @@ def describe_damage(log: ClusterLog, bases: Sequence[Base], mismatches: Mapping[
 
 
 def describe_unread(sources: Sequence[str]) -> list[str]:
-    """Return a sentence for each of the first few files that the search for a base did not read."""
     return [
         f"{source} was skipped, because it is a large archive or could not be read quickly. "
         "To try it as the base, name it with `--restore` and give `--to-revision`."
@@ -119,7 +118,7 @@ def offer(
     for (first, last), at in list(ranges.items())[:_OFFERED]:
         reach = reaches[at]
         nearest = last if target is None else min(last, max(first, target))
-        files = " and ".join(filter(None, (reach.base_label, reach.wal_label)))
+        files = " and ".join(filter(None, (reach.base.source, reach.entries.label)))
         # A command with the given snapshot does not compete with one without it.
         preferred = [one for one in reaches[:at] if (one.base is given) == (reach.base is given)]
         selector = reach.restore_for(nearest, preferred)

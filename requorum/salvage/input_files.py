@@ -21,9 +21,9 @@ from requorum.backups.format import MAX_MANIFEST_BYTES, BackupError, DamagedMani
 from requorum.backups.plain_copy import AGE_MAGIC, copy_plain, reading
 from requorum.backups.snapshot_file import FileImage, SnapshotError, hash_image
 from requorum.backups.unpack import MAX_ENTRIES, Unpacker, Usage, not_unpacked, require_within_limit
-from requorum.etcd.storage.backend import buckets_of
-from requorum.etcd.storage.bolt_pages import HEAD, HEADER, Bucket, newest_meta, page
-from requorum.etcd.storage.bolt_reader import Image, scan
+from requorum.etcd.storage.backend import find_buckets
+from requorum.etcd.storage.bolt_pages import HEAD, HEADER, newest_meta, page
+from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.etcd.storage.wal.log import NAME as WAL_NAME
@@ -112,14 +112,19 @@ class File:
         return is_named and (self.place.parent.name == "snap" or self.name.endswith(".snap"))
 
     @property
+    def is_of_member(self) -> bool:
+        """Whether it counts as etcd's by its name alone, however damaged its content is."""
+        return self.is_segment or self.is_in_snap
+
+    @property
     def is_database(self) -> bool:
         """Whether a file that the search has returned is a database to read, rather than another part of a member."""
-        return self.name == "db" or not _is_member_file(self)
+        return self.name == "db" or not self.is_of_member
 
     @property
     def has_data_name(self) -> bool:
         """Whether its name suggests etcd's data, so that it must not be left out silently."""
-        return _is_member_file(self) or bool(re.search(r"(^|\.)(db|wal)$|snapshot[^.]*$", self.name))
+        return self.is_of_member or bool(re.search(r"(^|\.)(db|wal)$|snapshot[^.]*$", self.name))
 
 
 @dataclass
@@ -145,7 +150,7 @@ class Search:
         if self._entries > MAX_ENTRIES:
             summary = f"{above[0]} has more than {MAX_ENTRIES:,} files, which is too many to search."
             raise refusal("snapshot-not-found", summary)
-        is_needed = not above or path.name in MEMBER_PARTS or _is_member_file(File(path, path, path, path))
+        is_needed = not above or path.name in MEMBER_PARTS or File(path, path, path, path).is_of_member
         if os.path.islink(path) and not os.path.exists(path):
             self.left_out.append(f"{path} is a link to {os.readlink(path)}, which is missing or unreadable.")
             return
@@ -188,7 +193,7 @@ class Search:
         with reading(label), file.path.open("rb") as stream:
             head = stream.read(HEAD)
             if not _is_packed(head):
-                if _is_member_file(file) or file.is_backup or not (why := _why_foreign(FileImage(stream), file.name)):
+                if file.is_of_member or file.is_backup or not (why := _why_foreign(FileImage(stream), file.name)):
                     return [file]
                 self.left_out += [f"{label} {why}."] if is_expected else []
                 return []
@@ -238,11 +243,6 @@ class Search:
         ]
 
 
-def _is_member_file(file: File) -> bool:
-    """Return whether a file counts as etcd's by its name alone, however damaged its content is."""
-    return file.is_segment or file.is_in_snap
-
-
 def _is_packed(head: bytes) -> bool:
     return head.startswith(AGE_MAGIC) or format_of(head) not in ("", DATABASE)
 
@@ -254,7 +254,7 @@ def _why_foreign(image: Image, name: str) -> str:
     if head.startswith(b"SQLite format 3\0"):
         return "is a SQLite database, not an etcd database"
     with suppress(DataError):
-        buckets = buckets_of(list(scan(image, meta := newest_meta(head), Bucket(meta.root, None))))
+        buckets = find_buckets(image, newest_meta(head))
         is_etcd = not buckets.keys().isdisjoint((b"key", b"members_removed"))
         return "" if is_etcd else "is a bbolt database of another program than etcd"
     if format_of(head) == DATABASE or _has_pages(image):

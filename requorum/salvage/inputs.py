@@ -138,7 +138,7 @@ def _widen(given: Path) -> list[Path]:
         return [given.parent]
     for path in (given, Path(os.path.realpath(given))):
         file = File(path, path, given, path)
-        folder = path.parent if path.is_file() and (file.is_segment or file.is_in_snap) else path
+        folder = path.parent if path.is_file() and file.is_of_member else path
         if folder.name in ("snap", "wal") and folder.is_dir():
             return [part for name in ("snap", "wal") if os.path.lexists(part := folder.with_name(name))]
     return sorted({given, *given.parent.glob("*-*.wal")}) if file.is_segment else [given]
@@ -149,7 +149,7 @@ def _group(files: list[File]) -> list[_Group]:
     groups: dict[Path, _Group] = {}
     for file in files:
         place = folder = file.place.parent
-        if file.is_segment or file.is_in_snap or file.name == "db":
+        if file.is_of_member or file.name == "db":
             if folder.name in ("snap", "wal"):
                 place = folder.parent
             elif folder.name.endswith("-wal.tar.gz"):  # a run saves a separate WAL next to the data directory

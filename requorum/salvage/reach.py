@@ -44,16 +44,6 @@ class Reach:
         return base.source if base and (base is self.base or base.revision <= revision) else None
 
     @property
-    def base_label(self) -> str:
-        """How messages refer to the base; empty if none is needed."""
-        return self.base.source
-
-    @property
-    def wal_label(self) -> str:
-        """How messages refer to the WAL; empty if there are no entries."""
-        return self.entries.label
-
-    @property
     def last_index(self) -> int:
         """The index of the last entry, or that of the base if there is none."""
         return self.base.index + len(self.entries)

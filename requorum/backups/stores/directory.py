@@ -19,8 +19,6 @@ from requorum.remote.control_lock import Lock
 
 @dataclass(frozen=True)
 class DirectoryStore(Store):
-    """A directory with one subdirectory for each backup."""
-
     location: Path
     cluster: str
 

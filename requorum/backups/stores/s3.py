@@ -238,9 +238,8 @@ class Download(io.RawIOBase):
                 raise
             self._body.close()
             self._connected_at, rest = self._position, f"bytes={self._position}-"
-            self._body = self._client.call("get_object", self._url, self._limits, Range=rest, IfMatch=self._etag)[
-                "Body"
-            ]
+            response = self._client.call("get_object", self._url, self._limits, Range=rest, IfMatch=self._etag)
+            self._body = response["Body"]
             return self.readinto(buffer)
         buffer[: len(data)] = data
         self._position += len(data)

@@ -180,11 +180,8 @@ def _intended(value: Value) -> Value:
     """Return a value without the quotes that Docker would wrongly keep. The runtime reports them."""
     written = plain(value.text)
     start = written.find(unquoted(written))
-    return value._replace(text=value.text[start : start + len(unquoted(written))] or _place(value))
-
-
-def _place(value: Value) -> Traced:
-    return traced.after(value.text, len(plain(value.text)))
+    inner = value.text[start : start + len(unquoted(written))]
+    return value._replace(text=inner or traced.after(value.text, len(written)))
 
 
 def _split_options(words: list[Traced]) -> tuple[dict[str, list[Traced]], list[Traced]]:

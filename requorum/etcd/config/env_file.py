@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from requorum.etcd.config.model import (
     ConfigError,
+    ConfigSource,
     EtcdConfig,
     Setting,
     printable,
@@ -44,8 +45,8 @@ def without_force(text: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class EnvFile:
-    """A `ConfigSource`: one file of `ETCD_*` variables."""
+class EnvFile(ConfigSource):
+    """One file of `ETCD_*` variables."""
 
     path: str = PATH
     dialect: Dialect = field(default=Dialect.SYSTEMD, compare=False)
@@ -63,10 +64,6 @@ class EnvFile:
 
     def spell(self, setting: str) -> str:
         return variable_of(setting)
-
-    def needs_reload(self, path: str) -> bool:
-        """Return False: the file is read at every start."""
-        return False
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the settings. Raises ConfigError for an uncertain value, and for a URL that etcd would refuse."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
@@ -17,6 +17,7 @@ import yaml
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.model import (
     ConfigError,
+    ConfigSource,
     EtcdConfig,
     Launch,
     MissingFileError,
@@ -28,6 +29,7 @@ from requorum.etcd.config.model import (
     setting_of,
     variable_of,
 )
+from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.versions import capabilities
 from requorum.parsing import pod_manifest
 from requorum.parsing.env_file import Dialect
@@ -46,8 +48,6 @@ _FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 _REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
 """Kubernetes replaces `$(NAME)` by a variable of the container, and `$$` by `$`."""
-_UNKNOWN = "\0"
-"""Stands for a value that the kubelet supplies when the pod starts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +63,6 @@ class _Written:
 
 @dataclass(frozen=True, slots=True)
 class _Container:
-    """What the manifest says about the start of etcd."""
-
     node: yaml.MappingNode
     program: str
     arguments: tuple[yaml.Node, ...]
@@ -91,8 +89,8 @@ class _Container:
 
 
 @dataclass(frozen=True, slots=True)
-class ManifestSource:
-    """A `ConfigSource`: the command, arguments and variables of a static pod's container."""
+class ManifestSource(ConfigSource):
+    """The command, arguments and variables of a static pod's container."""
 
     path: str
     """The manifest's path in the manifest directory, even while the file is elsewhere because the pod is stopped."""
@@ -111,10 +109,6 @@ class ManifestSource:
 
     def spell(self, setting: str) -> str:
         return f"--{setting}"
-
-    def needs_reload(self, path: str) -> bool:
-        """Return False: systemd does not read the manifest."""
-        return False
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the effective settings. Raises ConfigError."""
@@ -136,7 +130,7 @@ class ManifestSource:
             self,
             {self.path: text},
             self._settings(found),
-            {key: one.value for key, one in found.environment.items() if _UNKNOWN not in one.value},
+            {key: one.value for key, one in found.environment.items() if UNKNOWN not in one.value},
             forced=text != texts[self.path],
             working_directory=found.text_of("workingDir"),
             launch=launch,
@@ -153,7 +147,7 @@ class ManifestSource:
                     f"{where}: {one.spelling} makes etcd ignore its flags. In a static pod, Requorum needs the settings "
                     "as flags or variables."
                 )
-            if _UNKNOWN not in one.value:
+            if UNKNOWN not in one.value:
                 settings[name] = Setting(one.value, self.path, one.line, one.spelling)
             elif name in HARMLESS_SETTINGS:
                 raise ConfigError(
@@ -225,7 +219,7 @@ def _environment(container: yaml.MappingNode) -> dict[str, _Written]:
         if not isinstance(name, yaml.ScalarNode):
             continue
         literal = node if isinstance(node, yaml.ScalarNode) else None
-        value = _expand(literal.value, found) if literal else _UNKNOWN if child(entry, "valueFrom") else ""
+        value = _expand(literal.value, found) if literal else UNKNOWN if child(entry, "valueFrom") else ""
         if value or name.value in found or not setting_of(name.value):  # etcd ignores an empty variable
             found[name.value] = _Written(value, name.value, literal, line_of(literal or name))
     return found
@@ -259,7 +253,8 @@ def _with_setting(text: str, path: str, setting: str, value: str) -> str:
     if written is not None and written.value == value:
         return text
     if written is not None and written.node is not None:
-        edits = _replacements(text, written.node, written.prefix + value)
+        head, tail = text[: written.node.start_mark.index], text[_end(text, written.node) :]
+        edits: Iterable[str] = (head + form + tail for form in _forms(written.prefix + value, like=written.node))
     else:
         edits = _insertions(text, found, setting, value)
     for edited in edits:
@@ -268,11 +263,6 @@ def _with_setting(text: str, path: str, setting: str, value: str) -> str:
     line = written.line if written else line_of(found.arguments[-1])
     name = written.spelling if written else f"--{setting}"
     raise ConfigError(f"{path}, line {line}: {name} cannot be set without changing other values. Set it by hand.")
-
-
-def _replacements(text: str, node: yaml.Node, new: str) -> Iterator[str]:
-    for form in _forms(new, like=node):
-        yield text[: node.start_mark.index] + form + text[_end(text, node) :]
 
 
 def _insertions(text: str, found: _Container, setting: str, value: str) -> Iterator[str]:

@@ -67,6 +67,7 @@ class ConfigSource(Protocol):
 
     def needs_reload(self, path: str) -> bool:
         """Return whether a change of this file takes effect only after `systemctl daemon-reload`."""
+        return False
 
     def spell(self, setting: str) -> str:
         """Return the name of a setting as it is written in this source, such as `ETCD_DATA_DIR`."""
@@ -206,12 +207,10 @@ class EtcdConfig:
 
     @property
     def text(self) -> str:
-        """The content of `path`."""
         return self.texts[self.path]
 
     @property
     def sha256(self) -> str:
-        """The checksum of `text`."""
         return hashlib.sha256(self.text.encode("utf-8", "surrogateescape")).hexdigest()
 
     @property
@@ -235,7 +234,6 @@ class EtcdConfig:
 
     @property
     def wal_dir(self) -> str:
-        """The WAL directory."""
         return self.file("wal-dir").rstrip("/") or f"{self.data_dir}/member/wal"
 
     @property
@@ -255,7 +253,6 @@ class EtcdConfig:
 
     @property
     def client_urls(self) -> tuple[str, ...]:
-        """The advertised client URLs."""
         return split_urls(self.effective("advertise-client-urls"))
 
     @property

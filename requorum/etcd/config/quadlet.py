@@ -63,9 +63,8 @@ class Quadlet:
             yield "--mount", given(re.sub(r"\b(source=|src=)([^,]+)", lambda m: m[1] + self._source(m[2]), plain(word)))
         pod = self._last(self._directives, "Pod")
         for section, found in (("Container", self._directives), ("Pod", self._load(pod) if pod else ())):
-            for key, option in (("Network", "--network"), ("PublishPort", "--publish")):
+            for key, option in (("Network", "--network"), ("PublishPort", "--publish"), ("AddHost", "--add-host")):
                 yield from ((option, value) for value in self._values(unit_file.effective(found, key, section)))
-            yield from (("--add-host", one) for one in self._values(unit_file.effective(found, "AddHost", section)))
             for value in self._values(unit_file.effective(found, "Volume", section)):
                 source, colon, rest = plain(value).partition(":")
                 yield "--volume", given(self._source(source) + colon + rest)

@@ -41,7 +41,6 @@ class Splice(NamedTuple):
 
 
 def plain(traced: Iterable[Char]) -> str:
-    """Return the text without its origins."""
     return "".join(one.char for one in traced)
 
 

@@ -15,6 +15,7 @@ from requorum.etcd.config.env_file import PATH, without_force
 from requorum.etcd.config.model import (
     URL_SETTINGS,
     ConfigError,
+    ConfigSource,
     EtcdConfig,
     Launch,
     Setting,
@@ -47,8 +48,8 @@ _NEEDED = (
 
 
 @dataclass(frozen=True, slots=True)
-class UnitSource:
-    """A `ConfigSource`: any mixture of environment files, Environment=, flags, drop-ins, a wrapper script and YAML.
+class UnitSource(ConfigSource):
+    """Any mixture of environment files, Environment=, flags, drop-ins, a wrapper script and YAML.
 
     `parse` may be given more files than it needs. The `source` of its result knows which of them are used.
     """
@@ -170,7 +171,6 @@ class UnitSource:
         return edited
 
     def needs_reload(self, path: str) -> bool:
-        """Return whether a file is the unit file or a drop-in."""
         return path in self.unit_files
 
     def spell(self, setting: str) -> str:

@@ -88,7 +88,8 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
     )
     items = {name: {key: value for _, key, value in found.get(name, [])} for name in SMALL}
     meta = items[b"meta"]
-    compacted = _compacted(meta)
+    # An interrupted compaction counts too (mvcc/kvstore.go, restore).
+    compacted = max((revision_of(meta[name])[0] for name in _COMPACTION_MARKS if name in meta), default=0)
     newest = [key for _, key, _ in found.get(b"key", [])]
     auth = None
     if items[b"auth"].get(b"authEnabled") == b"\x01":
@@ -152,7 +153,6 @@ def serve(reader: Generator[list[Range], list[bytes], Value], read: Callable[[li
 
 
 def serve_image(reader: Generator[list[Range], list[bytes], Value], image: Image) -> Value:
-    """Run a reader on a local database."""
     return serve(reader, lambda ranges: [image[at : at + length] for at, length in ranges])
 
 
@@ -177,12 +177,6 @@ def read_buckets(image: Image) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
     """Return the keys and values of each bucket. They are read on demand, which raises DataError for damage."""
     meta = newest_meta(image[:HEAD])
     return {name: map(itemgetter(1, 2), scan(image, meta, one)) for name, one in find_buckets(image, meta).items()}
-
-
-def _compacted(meta: dict[bytes, bytes]) -> int:
-    """Return the revision of the last compaction. An interrupted one counts too (mvcc/kvstore.go, restore)."""
-    found = [meta[name] for name in _COMPACTION_MARKS if name in meta]
-    return max((revision_of(key)[0] for key in found), default=0)
 
 
 def revision_of(key: bytes) -> tuple[int, bool]:

@@ -67,7 +67,6 @@ def newest_meta(head: bytes) -> Meta:
 
 
 def has_both_metas(head: bytes) -> bool:
-    """Return whether neither meta page is damaged."""
     return bool(_meta(head, 0) and _meta(head, newest_meta(head).page_size))
 
 

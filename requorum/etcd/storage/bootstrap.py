@@ -75,7 +75,6 @@ class Samples(MutableMapping[int, tuple[int, int]]):
         return f"Samples({len(self)} entries)"
 
     def _position(self, index: int) -> int:
-        """Return the position of an index in the arrays. Raises KeyError if it is absent."""
         position = bisect_left(self._indexes, index)
         if position == len(self) or self._indexes[position] != index:
             raise KeyError(index)

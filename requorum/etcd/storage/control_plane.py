@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
-from requorum.etcd.storage.requests import V2, Auth, Operation, Put, Request, Txn, read_request
+from requorum.etcd.storage.requests import V2, Auth, Operation, Put, Request, Txn, key_text, read_request
 from requorum.etcd.storage.wal.decode import Content, Padded, release
 
 SHOWN = 3
@@ -76,7 +76,7 @@ class UserWrites:
             if _is_own_object(request):
                 self.has_own_objects = True
             else:
-                yield request.key.decode(errors="backslashreplace")
+                yield key_text(request.key)
         elif isinstance(request, Auth):
             yield f"({request.what})"
         elif isinstance(request, V2) and request.path and not request.path.startswith("/0/"):

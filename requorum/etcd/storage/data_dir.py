@@ -154,11 +154,8 @@ class DataDir:
     @property
     def _own_removal(self) -> ConfChange | None:
         """The first uncommitted entry that removes this member itself."""
-        own = (
-            c
-            for c in self._changes
-            if c.kind == "remove" and c.node_id == self.node_id and c.index > self.last_committed
-        )
+        removals = (one for one in self._changes if one.kind == "remove" and one.node_id == self.node_id)
+        own = (one for one in removals if one.index > self.last_committed)
         return min(own, key=lambda change: change.index, default=None)
 
     @property
@@ -213,9 +210,8 @@ class DataDir:
 
         If started, it serves alone, whatever the cluster has become.
         """
-        return not self.has_outdated_members and [m.id for m in self.eventual_members if not m.is_learner] == [
-            self.node_id
-        ]
+        voters = [member.id for member in self.eventual_members if not member.is_learner]
+        return not self.has_outdated_members and voters == [self.node_id]
 
     @property
     def rejected(self) -> frozenset[int]:

@@ -18,7 +18,7 @@ from requorum.etcd.storage.errors import DataError, GapError
 from requorum.etcd.storage.mvcc import NOSPACE, Key, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import parse, signed
-from requorum.etcd.storage.requests import read_request
+from requorum.etcd.storage.requests import key_text, read_request
 from requorum.etcd.storage.v2_keys import first_differences
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
@@ -55,10 +55,12 @@ class Prediction:
         expired = {name for name, key in self.keys.items() if key.lease in expired_leases}
         if revision - self.revision != len(expired_leases):
             expired_leases, expired = set(), set()
-        problems = [f"the key {_text(n)} is missing" for n in sorted(missing - expired)]
-        problems += [f"the key {_text(n)} is unexpected" for n in sorted(actual.keys() - (self.keys.keys() - expired))]
+        problems = [f"the key {key_text(n)} is missing" for n in sorted(missing - expired)]
         problems += [
-            f"the key {_text(n)} has {actual[n]}, {self.keys[n]} was predicted"
+            f"the key {key_text(n)} is unexpected" for n in sorted(actual.keys() - (self.keys.keys() - expired))
+        ]
+        problems += [
+            f"the key {key_text(n)} has {actual[n]}, {self.keys[n]} was predicted"
             for n in sorted(self.keys.keys() & actual.keys())
             if actual[n] != self.keys[n]
         ]
@@ -176,12 +178,3 @@ def parse_keys(output: str) -> tuple[int, dict[bytes, Key]]:
         return int(answer["header"]["revision"]), dict(map(key_in, answer.get("kvs", ())))
     except (KeyError, TypeError, AttributeError, ValueError) as error:
         raise ValueError(f"expected keys in JSON, found {output[:200]!r} ({error})") from None
-
-
-def mod_revisions(output: str) -> dict[bytes, int]:
-    """Return the mod_revision of each key in the output that `read_answer` parses. Raises ValueError."""
-    return {key: state.changed for key, state in parse_keys(output)[1].items()}
-
-
-def _text(key: bytes) -> str:
-    return key.decode(errors="backslashreplace")

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from requorum import invocation
 from requorum.etcd.storage.kubernetes_objects import Owner, is_terminating, possible_containers, read_object
 from requorum.etcd.storage.kubernetes_order import CLAIMS, ROOTS, SERVICES, OwnerGraph, split_key
+from requorum.etcd.storage.requests import key_text
 from requorum.problems import Problem
 
 EVENT = "events"
@@ -32,7 +33,7 @@ class Selection:
 def is_needed(key: bytes, namespaces: Collection[str]) -> bool:
     """Return whether `select_namespace` looks at a key. Of other namespaces, it needs only the Services."""
     resource, namespace, _ = split_key(key)
-    return key.startswith(ROOTS) and (not namespace or resource == SERVICES or _text(namespace) in namespaces)
+    return key.startswith(ROOTS) and (not namespace or resource == SERVICES or key_text(namespace) in namespaces)
 
 
 def select_namespace(
@@ -53,7 +54,7 @@ def select_namespace(
         return Selection(refusals=(Problem("namespace-terminating", "", summary, remedy),))
     if is_terminating(old[own]):
         summary = f"The namespace {name} was already terminating in the old data, so Kubernetes would delete it again."
-        command = invocation.history_command(_text(own))
+        command = invocation.history_command(key_text(own))
         remedy = f"Use a revision or a backup from before its deletion began. This prints that revision:\n  {command}"
         return Selection(refusals=(Problem("namespace-was-terminating", "", summary, remedy),))
     returning = {
@@ -89,7 +90,7 @@ class _Namespace:
                 self._left_out[key] = reason
         if self._own in self._left_out:
             summary = (
-                f"The owner of {_text(self._own)} is gone or has a new UID, so Kubernetes would delete the namespace "
+                f"The owner of {key_text(self._own)} is gone or has a new UID, so Kubernetes would delete the namespace "
                 f"again. It belonged to {_listed(filter(None, self._owners[self._own]))}."
             )
             remedy = "Bring the owner back with `--undelete KEY`, or create the namespace. Then repeat the command."
@@ -123,7 +124,9 @@ class _Namespace:
         for key, reason in self._left_out.items():
             if reason == TAKEN and (service := self._objects[key]):
                 address = min(service.addresses & self._holders.keys())
-                summary = f"{_text(key)} is left out, because {_text(self._holders[address])} has its {address} now."
+                summary = (
+                    f"{key_text(key)} is left out, because {key_text(self._holders[address])} has its {address} now."
+                )
                 remedy = "Create the Service again, or free the address and repeat the command."
                 yield Problem("namespace-service-address", "", summary, remedy)
         services = [key for key in written if split_key(key).resource == SERVICES]
@@ -138,7 +141,7 @@ class _Namespace:
                 f"A volume's data is not in etcd, and stays lost if it was deleted with its claim: {_listed(claims)}."
             )
             volumes = {
-                _text(split_key(key).name) for key in self._now if split_key(key).resource == b"persistentvolumes"
+                key_text(split_key(key).name) for key in self._now if split_key(key).resource == b"persistentvolumes"
             }
             if lost := [
                 key for key in claims if (one := self._objects[key]) and one.volume and one.volume not in volumes
@@ -159,10 +162,6 @@ class _Namespace:
             yield Problem("namespace-encrypted", "", summary, remedy)
 
 
-def _text(key: bytes) -> str:
-    return key.decode(errors="backslashreplace")
-
-
 def _listed(keys: Iterable[bytes], shown: int = 3) -> str:
-    names = list(map(_text, keys))
+    names = list(map(key_text, keys))
     return ", ".join(names[:shown]) + (f" and {len(names) - shown} more" if len(names) > shown else "")

@@ -121,9 +121,8 @@ def read_metadata(value: bytes) -> tuple[Links | None, bool]:
             return _links(found.bytes(5), owners), _DELETION_TIMESTAMP in found.repeated
         if value.startswith(b"{") and b'"metadata"' in value:
             metadata = json.loads(value)["metadata"]
-            owners = [
-                (one["uid"].encode(), bool(one.get("controller"))) for one in metadata.get("ownerReferences") or ()
-            ]
+            references = metadata.get("ownerReferences") or ()
+            owners = [(one["uid"].encode(), bool(one.get("controller"))) for one in references]
             return _links(metadata.get("uid", "").encode(), owners), bool(metadata.get("deletionTimestamp"))
     except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None, False

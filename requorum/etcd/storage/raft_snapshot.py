@@ -10,6 +10,7 @@ import base64
 import re
 import shlex
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from requorum.etcd.storage.errors import DataError
@@ -51,7 +52,12 @@ find -L . {shlex.quote(wal_dir)} -maxdepth 1 -ignore_readdir_race -type f -size 
 
 def newest(output: str, settled: int) -> ConfState | None:
     """Return the newest readable snapshot in the output of `command` whose index is known to be committed."""
-    return max(_readable(output.splitlines(), settled), key=lambda found: found.index, default=None)
+    found = []
+    for line in output.splitlines():
+        with suppress(DataError, ValueError):  # etcd also ignores a damaged snapshot
+            name, size, head, tail = line.split()
+            found.append(read(name, int(size), base64.b64decode(head), base64.b64decode(tail)))
+    return max((one for one in found if one.index <= settled), key=lambda one: one.index, default=None)
 
 
 def file_name(term: int, index: int) -> str:
@@ -74,19 +80,6 @@ def has_valid_checksum(size: int, head: bytes, rest: Iterable[bytes] = ()) -> bo
     for block in rest:
         crc = crc32c(block, crc)
     return crc == expected != 0
-
-
-def _readable(lines: Iterable[str], settled: int) -> list[ConfState]:
-    found = []
-    for line in lines:
-        try:
-            name, size, head, tail = line.split()
-            one = read(name, int(size), base64.b64decode(head), base64.b64decode(tail))
-        except (DataError, ValueError):  # etcd also ignores a damaged snapshot
-            continue
-        if one.index <= settled:
-            found.append(one)
-    return found
 
 
 def read(name: str, size: int, head: bytes, tail: bytes) -> ConfState:
@@ -123,7 +116,6 @@ def _read_envelope(head: bytes, size: int) -> tuple[int, int]:
 
 
 def _metadata_offset(head: bytes, size: int) -> int:
-    """Return the offset of raftpb's metadata. Raises DataError."""
     _, at = _read_envelope(head, size)
     if head[at : at + 1] != b"\x0a":
         return at

@@ -189,6 +189,10 @@ def read_sender(data: bytes) -> Sender:
     return Sender(name_in(header, 2), header.number(3))
 
 
+def key_text(key: bytes) -> str:
+    return key.decode(errors="backslashreplace")
+
+
 def possible_writes(request: Request | Operation) -> Iterator[Put | Delete]:
     """Yield every change that a request can make, whichever way its conditions turn out."""
     if isinstance(request, Put | Delete):

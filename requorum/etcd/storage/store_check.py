@@ -15,16 +15,16 @@ from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.bolt_pages import Item
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.protobuf import as_varint, parse, varint
+from requorum.etcd.storage.protobuf import NUMBER, as_varint, parse, varint
 
 _MAX_SEEN_BYTES, _BYTES_PER_KEY = 140 << 20, 110
 """The memory for a dictionary of keys, and what each takes besides its text."""
 _SIZE_BITS = 32
 _REVISION = struct.Struct(">QxQ")
-_after_key = re.compile(rb"\x10%b\x18(%b)\x20(%b)\x2a(%b)" % ((rb"[\x80-\xff]{0,9}[\x00-\x7f]",) * 4)).match
+_after_key = re.compile(rb"\x10%b\x18(%b)\x20(%b)\x2a(%b)" % ((NUMBER,) * 4)).match
 """The two revisions, the version and the length of the value in a record."""
 _CONTINUED = [bytes([low | 0x80]) for low in range(128)]
-_is_lease = re.compile(rb"\x30[\x80-\xff]{0,9}[\x00-\x7f]").fullmatch
+_is_lease = re.compile(rb"\x30%b" % NUMBER).fullmatch
 _MAX_NUMBERS = 1 << 15
 
 

@@ -22,6 +22,7 @@ from requorum.etcd.storage.requests import (
     Revoke,
     SetAlarm,
     Txn,
+    key_text,
     read_request,
 )
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -120,14 +121,14 @@ def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable
 def _written_keys(request: Request | Operation) -> Iterable[str]:
     """Yield the keys and key ranges that a request may write."""
     if isinstance(request, Put):
-        yield _text(request.key)
+        yield key_text(request.key)
     elif isinstance(request, Delete):
         if not request.end:
-            yield _text(request.key)
+            yield key_text(request.key)
         elif request.end == _prefix_end(request.key):
-            yield f"{_text(request.key)}*"
+            yield f"{key_text(request.key)}*"
         else:
-            yield f"{_text(request.key)} to {_text(request.end) if request.end != NO_END else 'the last key'}"
+            yield f"{key_text(request.key)} to {key_text(request.end) if request.end != NO_END else 'the last key'}"
     elif isinstance(request, Txn):
         for one in (*request.success, *request.failure):
             yield from _written_keys(one)
@@ -137,7 +138,3 @@ def _written_keys(request: Request | Operation) -> Iterable[str]:
 
 def _prefix_end(key: bytes) -> bytes:
     return key[:-1] + bytes([key[-1] + 1]) if key and key[-1] < 0xFF else NO_END
-
-
-def _text(key: bytes) -> str:
-    return key.decode(errors="backslashreplace")

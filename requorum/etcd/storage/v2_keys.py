@@ -78,7 +78,6 @@ class V2Keys:
         return [path for path in self.nodes if path not in later.nodes and not later._expires(path)]
 
     def _expires(self, path: str) -> bool:
-        """Return whether a path, or a directory above it, has a TTL."""
         return any(path == one or path.startswith(f"{one}/") for one in self.expiring)
 
 
@@ -125,18 +124,14 @@ def diff_with_running(kept: V2Keys, before: V2Keys, after: V2Keys) -> list[str]:
     Changes that clients made in between may or may not be in the backup.
     """
     unchanged = {path for path, node in before.nodes.items() if after.nodes.get(path) == node}
-    changed = before.last != after.first
     found = [
         f"{path}: {_describe_value(kept.values, path)}, expected {_describe_node(before.nodes[path])}"
         for path in sorted(unchanged)
         if path not in kept.nodes or kept.nodes[path].value != before.nodes[path].value
     ]
-    known = before.nodes.keys() | after.nodes.keys()
-    found += [
-        f"{path}: in the backup, but never in the store"
-        for path in sorted(kept.nodes)
-        if path not in known and not changed
-    ]
+    if before.last == after.first:
+        unknown = kept.nodes.keys() - before.nodes.keys() - after.nodes.keys()
+        found += [f"{path}: in the backup, but never in the store" for path in sorted(unknown)]
     return found
 
 

@@ -271,11 +271,8 @@ def manual_edit_reason(file: AnsibleFile) -> str:
     """Return why the operator has to edit the file manually; empty if Requorum edits it."""
     if file.manual_reason or file.error:
         return file.manual_reason
-    groups = Ansible(file.path, file.text).groups
-    children = groups.children.get(GROUP, [])
-    if children:
-        return f"[{GROUP}] is a group of groups ({', '.join(children)})"
-    return ""
+    children = Ansible(file.path, file.text).groups.children.get(GROUP)
+    return f"[{GROUP}] is a group of groups ({', '.join(children)})" if children else ""
 
 
 def edit_notes(

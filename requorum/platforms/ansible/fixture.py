@@ -206,13 +206,13 @@ class AnsibleGroup:
             first = edits.new_first_host(self._run.inventory, file, hosts, self._ca_hosts)
             return edits.edited(self._run.inventory, file, hosts, first), first
         except NotEditableError as error:
-            raise self._not_editable(str(error), self._manual_edit_advice(file)) from None
+            raise self._edit_failed(file, error) from None
 
     def _original_path(self, file: AnsibleFile) -> Path:
         return self._record_path.parent / file.record.copy if file.record else self.copy
 
-    def _manual_edit_advice(self, file: AnsibleFile) -> str:
-        return f"{BY_HAND} The original is {self._original_path(file)}."
+    def _edit_failed(self, file: AnsibleFile, error: NotEditableError) -> UnexpectedOutputError:
+        return self._not_editable(str(error), f"{BY_HAND} The original is {self._original_path(file)}.")
 
     # Rolling back
 
@@ -240,7 +240,7 @@ class AnsibleGroup:
         try:
             text = edits.restored(file)
         except NotEditableError as error:
-            raise self._not_editable(str(error), self._manual_edit_advice(file)) from None
+            raise self._edit_failed(file, error) from None
         # Keep the record of hosts that earlier recoveries removed: this abort may be interrupted and repeated.
         before = replace(record, out=record.before, first=record.first_before)
         # If no edit is needed, an interrupted one may still have left its temporary file.
@@ -282,14 +282,9 @@ class AnsibleGroup:
         if not self.surveyed.editable:
             differences = edits.disagreements(run.inventory, self.surveyed, ())
         else:
-            is_down = (
-                run.current_diagnosis.down and not run.changes
-            )  # a recovery calls this at its end, when etcd is up
-            members = (
-                edits.remaining_hosts(run.inventory, run.survey, run.current_diagnosis)
-                if is_down
-                else self._members(cluster)
-            )
+            found = run.current_diagnosis
+            is_down = found.down and not run.changes  # a recovery calls this at its end, when etcd is up
+            members = edits.remaining_hosts(run.inventory, run.survey, found) if is_down else self._members(cluster)
             differences = edits.disagreements(run.inventory, self.now, members)
         return [
             Problem("ansible-group-differs", "", one, f"Edit the group [{GROUP}] in {self}.") for one in differences

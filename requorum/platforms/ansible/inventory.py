@@ -155,6 +155,5 @@ def _with_eol(line: str, eol: str) -> str:
 
 
 def _eol(lines: list[str]) -> str:
-    """Return the line ending of the file's first line."""
     found = _EOL.search(lines[0]) if lines else None
     return found[1] if found else "\n"

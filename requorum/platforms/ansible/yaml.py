@@ -101,7 +101,8 @@ class _Reader:
         if group == "etcd" and (flow or raw[start:end] != pattern or raw[: key.start_mark.column].strip()):
             raise NotEditableError(f"line {number + 1}: {pattern} is not on a line of its own")
         count = max(self._last_line(value), number) - number + 1
-        return Entry(group, pattern, hosts, _variables(value), number + 1, count, start, end)
+        variables = tuple((str(k.value), str(v.value)) for k, v in pairs(value) if isinstance(v, yaml.ScalarNode))
+        return Entry(group, pattern, hosts, variables, number + 1, count, start, end)
 
     def _last_line(self, node: yaml.Node) -> int:
         """Return the last line of a node's content, counted from 0. Its end mark may be after trailing comments."""
@@ -132,7 +133,3 @@ def _name(node: yaml.Node, what: str) -> str:
     if not isinstance(node, yaml.ScalarNode) or node.tag != _STR:
         raise MalformedError(line_of(node), what, "something else")
     return str(node.value)
-
-
-def _variables(node: yaml.Node) -> tuple[tuple[str, str], ...]:
-    return tuple((str(k.value), str(v.value)) for k, v in pairs(node) if isinstance(v, yaml.ScalarNode))

@@ -116,6 +116,7 @@ class Flannel(ClientState):
     path: ClassVar[str] = PATH
     original_path: ClassVar[str] = ORIGINAL
     restart_files: ClassVar[Mapping[str, str]] = {PROCESS: RESTART_PENDING}
+    parse_config = staticmethod(flanneld_conf.parse)
 
     config: FlanneldConf
     original: FlanneldConf | None = None
@@ -135,10 +136,6 @@ class Flannel(ClientState):
     """The leases that this host's member reported."""
     holds_docker: bool = False
     """Docker requires flanneld and is not running."""
-
-    @staticmethod
-    def parse_config(text: str) -> FlanneldConf | None:
-        return flanneld_conf.parse(text)
 
     @property
     def summary(self) -> tuple[str, str]:

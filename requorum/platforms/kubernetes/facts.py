@@ -125,6 +125,7 @@ class ControlPlaneHost(ClientState):
     needs_names_in_certificate: ClassVar[bool] = True
     may_have_one_endpoint: ClassVar[bool] = True
     has_own_rollback: ClassVar[bool] = True
+    parse_config = staticmethod(manifest.parse)
 
     config: ApiManifest
     original: ApiManifest | None = None
@@ -140,10 +141,6 @@ class ControlPlaneHost(ClientState):
     """Descriptions of the expired certificates that the API server or a query needs."""
     is_client: bool = True
     """The inventory lists the host under `masters`, or the API server uses the host's member."""
-
-    @staticmethod
-    def parse_config(text: str) -> ApiManifest | None:
-        return manifest.parse(text)
 
     @property
     def in_use(self) -> bool:

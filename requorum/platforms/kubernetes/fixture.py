@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Collection, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
 
 from requorum.changes import Change
@@ -32,6 +31,7 @@ from requorum.platforms.kubernetes import operations
 from requorum.platforms.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
 from requorum.platforms.kubernetes.verify import Verifier
 from requorum.problems import Problem
+from requorum.threads import map_concurrently
 
 RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
 
@@ -209,8 +209,7 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     def _on_each(self, names: Iterable[str], operation: Callable[[AnyFacts], list[Change]]) -> list[Change]:
         """Read these hosts again, all at once, and return the changes of an operation for each."""
         clients = [ClientHost(self._run, name) for name in names]
-        with ThreadPoolExecutor(max_workers=max(1, len(clients))) as pool:
-            return [change for facts in pool.map(self.facts, clients) for change in operation(facts)]
+        return [change for facts in map_concurrently(self.facts, clients) for change in operation(facts)]
 
     def _set_endpoints(self, facts: AnyFacts, hosts: Collection[str], *, restart: bool) -> list[Change]:
         return operations.start(facts, operations.set_endpoints(facts, hosts, self.urls, self.addresses))

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from requorum.parsing.errors import FileContentError
+from requorum.parsing.words import line_at
 
 SERVERS = "--etcd-servers"
 
@@ -72,7 +73,7 @@ class ApiManifest:
     def line_of(self, url: str) -> int:
         """Return the line on which an endpoint is written. Raises StopIteration if it is not listed."""
         at = next(start for start, end in self.spans if url in self.text[start:end].split(","))
-        return self.text.count("\n", 0, at) + 1
+        return line_at(self.text, at)
 
     def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:
         """Return the text with only the endpoints that `keep` accepts, followed by those that `added` returns for them.

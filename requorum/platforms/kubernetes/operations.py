@@ -72,7 +72,6 @@ def start(facts: AnyFacts, edits: list[Change]) -> list[Change]:
 
 
 def release_leases(facts: AnyFacts) -> list[Change]:
-    """Release the leader leases that ended processes of this host still hold."""
     state = control_plane_of(facts)
     elected = tuple(one for one in state.components if one in CONTROLLERS)
     return [ReleaseLeases(facts.name, elected, state.config.address, state.config.port)] if elected else []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import cache, partial
 from typing import TypeVar
@@ -24,6 +23,7 @@ from requorum.platforms.kubernetes.facts import (
 from requorum.platforms.kubernetes.objects import RESOURCES, Listing, Resource
 from requorum.problems import Problem
 from requorum.remote import harmless
+from requorum.threads import read_each
 
 Parsed = TypeVar("Parsed")
 
@@ -164,9 +164,7 @@ class Verifier:
 
     def _check_each(self, kind: str, check: Callable[[str], list[Problem]]) -> list[Problem]:
         """Run a check on the hosts that have not passed it yet."""
-        names = self._pending(kind)
-        with ThreadPoolExecutor(max_workers=max(1, len(names))) as pool:
-            found = dict(zip(names, pool.map(check, names), strict=True))
+        found = read_each(self._pending(kind), check)
         self._passed |= {(kind, name) for name, problems in found.items() if not problems}
         return [problem for problems in found.values() for problem in problems]
 

@@ -145,8 +145,6 @@ class MasterConfig:
 
 
 def _content_without(text: str, fields: Collection[str]) -> object:
-    """Return the parsed content of a text without these fields, for comparison."""
-
     def content(node: yaml.Node | None, at: str) -> object:
         if node is None or at in fields:
             return None
@@ -170,17 +168,16 @@ def _composed(text: str, verifying: bool) -> yaml.Node | None:
 
 def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Sequence[str]) -> str:
     """Edit one list. It goes backwards, so that the positions of the remaining items stay valid."""
-    last, first = found.items[-1], True
+    last = found.items[-1]
     kept_before = [any(map(keep, item.urls)) for item in found.items]
     joined = len(found.items) == 1 and len(last.urls) > 1
     for number in reversed(range(len(found.items))):
         item = found.items[number]
         urls = [url for url in item.urls if keep(url)]
-        if first and joined:
+        if item is last and joined:
             urls += added
-        elif first and added:
+        elif item is last and added:
             text = _with_items(text, found, added)
-        first = False
         if urls == list(item.urls):
             continue
         if urls:

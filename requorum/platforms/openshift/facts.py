@@ -132,6 +132,7 @@ class Master(ClientState):
     original_path: ClassVar[str] = ORIGINAL
     restart_files: ClassVar[Mapping[str, str]] = {one: pending_path(one) for one in COMPONENTS}
     needs_names_in_certificate: ClassVar[bool] = True
+    parse_config = staticmethod(master_config.parse)
 
     config: MasterConfig
     original: MasterConfig | None = None
@@ -149,10 +150,6 @@ class Master(ClientState):
     """For each component whose manifest was moved away, the command that moves it back."""
     expired: tuple[str, ...] = ()
     """Descriptions of the expired certificates that the API server or oc needs."""
-
-    @staticmethod
-    def parse_config(text: str) -> MasterConfig:
-        return master_config.parse(text)
 
     @property
     def summary(self) -> tuple[str, str]:

@@ -12,7 +12,7 @@ from requorum.changes import Change
 from requorum.diagnosis.endpoints import check_endpoints_known
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.fixtures.client_host import ClientHost
-from requorum.etcd.storage.expected_state import mod_revisions
+from requorum.etcd.storage.expected_state import parse_keys
 from requorum.facts.bump import has_bumped_data
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -307,7 +307,6 @@ class Masters(ClientFixture[Master]):
         return [task for task in tasks if task]
 
     def _addon_endpoints(self, master: str) -> addons.AddonEndpoints:
-        """Read from the survivor which endpoints the add-ons list, and which API servers have leases."""
         command = addons.command(self.surveyed(master).config.prefix)
         return self._query(self._cluster.survivor.name, command, addons.parse, "objects in etcd", _INSPECT)
 
@@ -322,5 +321,5 @@ class Masters(ClientFixture[Master]):
         """Read the revisions of the same ConfigMaps from the survivor, with a linearizable read."""
         prefix = f"/{self.surveyed(client.name).config.prefix}/configmaps/{api.NAMESPACE}/"
         script = f"{CTL}ctl get {shlex.quote(prefix)} --prefix --keys-only -w json"
-        found = self._query(self._cluster.survivor.name, script, mod_revisions, "keys in JSON", "Check etcd's health.")
-        return {key.decode(errors="replace").removeprefix(prefix): revision for key, revision in found.items()}
+        _, keys = self._query(self._cluster.survivor.name, script, parse_keys, "keys in JSON", "Check etcd's health.")
+        return {name.decode(errors="replace").removeprefix(prefix): key.changed for name, key in keys.items()}

@@ -29,7 +29,6 @@ class OpenShiftPlatform(Platform[Run]):
     hosts: frozenset[str]
 
     def command(self, host: str, *, again: bool) -> str:
-        """Return the command that reads a master; empty for any other host."""
         if host not in self.hosts:
             return ""
         return AGAIN if again else COMMAND
@@ -38,10 +37,8 @@ class OpenShiftPlatform(Platform[Run]):
         """Raise UnexpectedOutputError if master-config.yaml could not be read."""
         if output.exit == 0:
             return
-        found, advice = (
-            output.stderr.strip(),
-            "If this host is not a master, remove it from `masters` in the inventory.",
-        )
+        found = output.stderr.strip()
+        advice = "If this host is not a master, remove it from `masters` in the inventory."
         if output.exit in TIMEOUT_EXITS:
             found = f"no complete output in time; {found}"
             advice = "Check whether the host is overloaded, then run the same command again."

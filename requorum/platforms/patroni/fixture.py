@@ -123,12 +123,8 @@ def _check_elections(
     while True:
         states = parse_states(remote.run(states_command(urls), seconds=60, clients_data=True).stdout, urls)
         chosen = tuple(choose_kept_keys(one, states) for one in clusters) if may_choose_keys else clusters
-        problems = [
-            problem
-            for one in chosen
-            if not is_accepted
-            for problem in check_election(one, states, remote.name, is_preliminary=is_preliminary)
-        ]
+        checked = (check_election(one, states, remote.name, is_preliminary=is_preliminary) for one in chosen)
+        problems = [] if is_accepted else [problem for found in checked for problem in found]
         if not problems or not states or time.monotonic() >= deadline:
             return chosen, problems
         time.sleep(1)

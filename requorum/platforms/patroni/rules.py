@@ -181,7 +181,6 @@ def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState], is
 
 
 def cannot_remove(host: str, reason: str) -> Problem:
-    """Return the problem that the recovered cluster would serve Patroni's old keys."""
     summary = lines("Patroni's keys may name a former primary as the leader, and cannot be removed.", reason)
     return Problem(
         "patroni-keys-remain", host, summary, lines("Correct that if you can. Otherwise:", _BY_HAND), _ACCEPT

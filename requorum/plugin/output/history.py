@@ -65,8 +65,8 @@ def history_fields(
             "first": one.timeline.first_revision,
             "last": one.timeline.last_revision,
             "current": one.is_current,
-            "base": one.base_label,
-            "wal": one.wal_label,
+            "base": one.base.source,
+            "wal": one.entries.label,
         }
         for one in reaches
     ]
@@ -154,10 +154,10 @@ def _range(reach: Reach) -> str:
     origin = "" if reach.is_current else ", from data that the cluster no longer uses"
     lines = [
         labelled("HISTORY", f"{revisions} can be restored{origin}."),
-        labelled("base", f"  {reach.base_label or 'None is needed, because the WAL begins with the first entry.'}"),
+        labelled("base", f"  {reach.base.source or 'None is needed, because the WAL begins with the first entry.'}"),
     ]
-    if reach.wal_label:
-        lines.append(labelled("WAL", f"  {reach.wal_label}"))
+    if reach.entries.label:
+        lines.append(labelled("WAL", f"  {reach.entries.label}"))
     return visible("\n".join(lines))
 
 

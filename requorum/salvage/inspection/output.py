@@ -82,9 +82,8 @@ def advise(
     if comparison.is_shared is False:
         is_packed = any(one.source.given.is_file() and one.source.given != one.source.place for one in inputs)
         text = "Choose the history to keep, and make a snapshot of it:"
-        return "If an archive has several histories, unpack it first. " * is_packed + text, list(
-            map(salvage, comparison.histories)
-        )
+        commands = list(map(salvage, comparison.histories))
+        return "If an archive has several histories, unpack it first. " * is_packed + text, commands
     if (found := comparison.disagreement) and not found.outvoted:
         commands = [salvage(inputs, f"--prefer={label}") for label in found.involved]
         return "Choose whose keys to keep, and make a snapshot:", commands
@@ -160,20 +159,15 @@ def _contents(one: Inspection) -> Iterator[Row]:
     yield "members", _table(members) or "unknown"
     if db:
         compacted = f", compacted at {db.compact_revision}" if db.compact_revision else ""
-        later = (
-            f", and {plural(one.unapplied_writes, 'later write', grouped=True)} in the WAL"
-            if one.unapplied_writes
-            else ""
-        )
+        writes = one.unapplied_writes
+        later = f", and {plural(writes, 'later write', grouped=True)} in the WAL" if writes else ""
         yield "revision", f"{db.revision}{compacted}{later}"
     else:
         yield "revision", "unknown"
     yield "keys", f"{usage.keys:,} in a database of {size(database.size)}" if usage else "unknown"
     if usage:
-        yield (
-            "largest",
-            _table([(size(p.size), plural(p.keys, "key", grouped=True), _key_text(p.text)) for p in usage.largest]),
-        )
+        largest = [(size(p.size), plural(p.keys, "key", grouped=True), _key_text(p.text)) for p in usage.largest]
+        yield "largest", _table(largest)
     if one.stretches:
         ranges = ", ".join(f"{part.first} to {part.last}" for part in one.stretches[:3])
         state = f", committed up to {one.log.commit}" if one.log else " are readable"

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import struct
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import BinaryIO, TypeAlias
 
+from requorum.backups.format import sha256_of
 from requorum.etcd.storage.bolt_pages import (
     BRANCH,
     BRANCH_ITEM,
@@ -48,10 +48,7 @@ def write_database(path: Path, buckets: Mapping[bytes, Items], *, page_size: int
             file.write(encode_meta(Meta(page_size, root, writer.pages, txid, _FREELIST_PAGE)))
         if checksum:
             file.seek(0)
-            digest = hashlib.sha256()
-            while chunk := file.read(_BUFFER):
-                digest.update(chunk)
-            file.write(digest.digest())
+            file.write(bytes.fromhex(sha256_of(file)))
 
 
 class _Writer:

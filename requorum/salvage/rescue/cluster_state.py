@@ -82,7 +82,6 @@ class ClusterState:
 
     @property
     def alarms(self) -> frozenset[str]:
-        """The kinds of alarm that are raised."""
         return frozenset(ALARMS[kind] for _, kind in self._alarms if kind in ALARMS)
 
     @property

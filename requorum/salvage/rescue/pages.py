@@ -17,7 +17,7 @@ from itertools import pairwise
 from requorum import progress
 from requorum.etcd.storage import bolt_pages as bolt
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.protobuf import signed, varint
+from requorum.etcd.storage.protobuf import NUMBER, signed, varint
 from requorum.salvage.rescue.records import DAMAGED, SOUND, SUB_BITS, SUSPECT, Record
 
 MAX_REVISION = 1 << 62
@@ -29,7 +29,7 @@ _TELLING = 16
 """So many zeros do not begin exactly at a sector by chance."""
 _ITEM = 16
 _NAME = struct.Struct(">QcQ")
-_NUMBER = rb"([\x80-\xff]{0,9}[\x00-\x7f])"
+_NUMBER = b"(%b)" % NUMBER
 _before_value = re.compile(rb"\x10%b\x18%b\x20%b(?:\x2a%b)?" % ((_NUMBER,) * 4)).match
 _after_value = re.compile(rb"(?:\x30%b)?" % _NUMBER).fullmatch
 

@@ -201,7 +201,7 @@ class Tree:
         found = []
         for _, group in groupby(self.records, prefix_of):
             if len(copies := list(group)) > 1:
-                first, *others = (one for one in map(unpack, copies))
+                first, *others = map(unpack, copies)
                 sound = [one for one in others if not one.condition and one.content != first.content]
                 if not first.is_loose and any(one.content[:-1] != first.content[:-1] for one in sound):
                     found.append(first.position)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
+from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump, restore_flags
 
 OLD = {"tools": {"a": "3.5.16", "b": "3.4.26", "c": ""}}
 
@@ -20,7 +20,7 @@ def decide(wanted: bool | None, **facts: Any) -> Bump:
 )
 def test_bumps(wanted: bool | None, facts: dict[str, Any]) -> None:
     bump = decide(wanted, **facts)
-    assert bump.flags == ("--bump-revision", "1000000000", "--mark-compacted")
+    assert restore_flags(bump.amount) == ("--bump-revision", "1000000000", "--mark-compacted")
     assert (bump.reason, bump.problems, bump.clients_to_restart) == (None, (), "")
     assert "will be bumped by 1,000,000,000" in bump.announcement
 
@@ -36,7 +36,7 @@ def test_bumps(wanted: bool | None, facts: dict[str, Any]) -> None:
 )
 def test_lists_clients_instead(wanted: bool | None, facts: dict[str, Any], reason: Reason, clients: str) -> None:
     bump = decide(wanted, **facts)
-    assert (bump.amount, bump.flags, bump.reason, bump.problems) == (0, (), reason, ())
+    assert (bump.amount, restore_flags(bump.amount), bump.reason, bump.problems) == (0, (), reason, ())
     assert clients in bump.result
 
 

@@ -17,6 +17,7 @@ from requorum.etcd.config.compose.services import Services
 from requorum.etcd.config.model import (
     URL_SETTINGS,
     ConfigError,
+    ConfigSource,
     EtcdConfig,
     Launch,
     Setting,
@@ -40,8 +41,8 @@ _IDENTITY = ("name", "data-dir", *URL_SETTINGS)
 
 
 @dataclass(frozen=True, slots=True)
-class ComposeSource:
-    """A `ConfigSource`: one service of a Compose project. An edit takes effect when the container is re-created.
+class ComposeSource(ConfigSource):
+    """One service of a Compose project. An edit takes effect when the container is re-created.
 
     `parse` may be given more files than it needs. The `source` of its result knows which of them are used.
     """
@@ -89,10 +90,6 @@ class ComposeSource:
     def as_read_by(self, version: str, dialect: Dialect) -> ComposeSource:
         """Return this source with the version. Compose has only one syntax."""
         return replace(self, version=version)
-
-    def needs_reload(self, path: str) -> bool:
-        """Return False: systemd reads none of the files."""
-        return False
 
     def spell(self, setting: str) -> str:
         return {"yaml": yaml_file.key_of(setting), "flag": f"--{setting}"}.get(self.style, variable_of(setting))

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from copy import deepcopy
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 from typing import TypeAlias
@@ -223,8 +223,26 @@ class LogReader:
             raise DataError(f"{name}: expected the member's identity in its first records, found none")
         end = LogEnd(name, segment_end.end, segment_end.crc or 0, segment_end.size)
         replay = deepcopy(self._replay)  # finishing gives up on snapshots that a later hard state may confirm
-        log = replace(
-            _log(replay, self._state, self._metadata, segment_end.torn, end),
+        replay.finish()
+        term, vote, commit = self._state
+        log = Log(
+            node_id=self._metadata.number(1),
+            cluster_id=self._metadata.number(2),
+            term=term,
+            vote=vote,
+            commit=commit,
+            commit_term=replay.term_at(commit),
+            first_index=replay.first,
+            last_index=replay.last,
+            last_term=replay.last_term or 0,
+            torn=segment_end.torn,
+            stale=replay.stale,
+            snapshot_index=replay.snapshot[0],
+            snapshot_term=replay.snapshot[1],
+            conf_changes=tuple(change for entry in replay.changes for change in read_changes(*entry)),
+            needs_more=replay.last_term is None,
+            end=end,
+            unconfirmed=tuple(replay.unconfirmed),
             empty_vote_term=self._empty_vote_term,
             is_restored=any(term == 1 for _, term in self._snapshots),
             snapshots=frozenset(self._snapshots),
@@ -280,31 +298,6 @@ def _same_member(name: str, known: Message, found: Message) -> Message:
             f"segments, found member {found.number(1):x} of cluster {found.number(2):x}"
         )
     return found
-
-
-def _log(replay: Replay, state: StateFields, metadata: Message, torn: bool, end: LogEnd) -> Log:
-    replay.finish()
-    term, vote, commit = state
-    changes = (change for entry in replay.changes for change in read_changes(*entry))
-    return Log(
-        node_id=metadata.number(1),
-        cluster_id=metadata.number(2),
-        term=term,
-        vote=vote,
-        commit=commit,
-        commit_term=replay.term_at(commit),
-        first_index=replay.first,
-        last_index=replay.last,
-        last_term=replay.last_term or 0,
-        torn=torn,
-        stale=replay.stale,
-        snapshot_index=replay.snapshot[0],
-        snapshot_term=replay.snapshot[1],
-        conf_changes=tuple(changes),
-        needs_more=replay.last_term is None,
-        end=end,
-        unconfirmed=tuple(replay.unconfirmed),
-    )
 
 
 def _parse_name(name: str) -> tuple[int, int]:

@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeAlias
 import google_crc32c
 
 from requorum.etcd.storage.errors import DataError, FalseEndError
-from requorum.etcd.storage.protobuf import NUMBER, as_varint
+from requorum.etcd.storage.protobuf import NUMBER, as_varint, encode
 from requorum.etcd.storage.wal.decode import Content, Padded, read_entry, read_record, release
 
 ENTRY, STATE, CRC = 2, 3, 4
@@ -314,7 +314,7 @@ def _find_later_writes(content: Content, at: int) -> int:
 
 def state_record(term: int, vote: int, commit: int, crc: int) -> bytes:
     """Return a hard state record, with frame and padding, to append to a WAL whose running checksum is `crc`."""
-    data = b"\x08" + as_varint(term) + b"\x10" + as_varint(vote) + b"\x18" + as_varint(commit)
+    data = encode(term, vote, commit)
     return encode_record(STATE, data, crc32c(data, crc))
 
 
