@@ -26,13 +26,12 @@ def visible(text: str) -> str:
     return _INVISIBLE.sub(lambda found: f"⟨U+{ord(found[0]):04X}⟩", plain)
 
 
-def shorten(text: str, limit: int = DISPLAY_LIMIT) -> tuple[str, int, str]:
+def shorten(text: str) -> tuple[str, int, str]:
     """Return the start of a text, the number of characters omitted, and its end. A short text is all start."""
-    if len(text) <= limit:
+    if len(text) <= DISPLAY_LIMIT:
         return text, 0, ""
-    head = limit * 3 // 5
-    tail = limit - head
-    return text[:head], len(text) - limit, text[-tail:]
+    head = DISPLAY_LIMIT * 3 // 5
+    return text[:head], len(text) - DISPLAY_LIMIT, text[head - DISPLAY_LIMIT :]
 
 
 def first_line(text: str, limit: int = 120) -> str:

@@ -115,6 +115,5 @@ def run(args: argparse.Namespace) -> int:
     shown = history.reaches, os.fsencode(args.prefix), args.limit, history.repeated, advice
     if args.json:
         args.document.update({"class": "shown", "message": "The history was read.", **history_fields(*shown)})
-    text = describe_history(*shown)
-    show(text)
+    show(describe_history(*shown))
     return 0

@@ -134,7 +134,6 @@ def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> li
 
 
 def run(args: argparse.Namespace) -> int:
-    """Run the subcommand's tests, and return pytest's exit code."""
     if not args.inventory:
         args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
     if not (args.json or args.prometheus or args.keep):

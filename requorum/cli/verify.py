@@ -51,7 +51,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Print what was found, and return the status as the exit code."""
     from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
     from requorum.audit.integrity.verify_text import describe_verification, rows_of
     from requorum.audit.progress_display import ProgressDisplay

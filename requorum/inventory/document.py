@@ -63,7 +63,10 @@ def read(path: Path) -> bytes:
         raise _file_error(path, "a file", "no such file", _suggest_file(path)) from None
     except PermissionError:
         raise _file_error(
-            path, "a readable file", "permission denied", "run as a user who can read it, or change its permissions"
+            path,
+            "a readable file",
+            "permission denied",
+            "run as a user who can read it, or change its permissions",
         ) from None
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else str(error)

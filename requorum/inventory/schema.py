@@ -284,6 +284,7 @@ def _find_host(value: Value, name: str, hosts: tuple[_Declared, ...], expected: 
 
 
 def _client_hosts(value: Value | None, login: Ssh, base_dir: Path) -> tuple[_Declared, ...]:
+    """Return the hosts of `masters:` or `nodes:`. An empty section has none."""
     fields = _section(value, ("hosts",)) if value else None
     return _hosts((fields or {}).get("hosts"), CLIENT_FIELDS, login, base_dir)
 
@@ -437,6 +438,7 @@ def service_name(name: str) -> str:
 
 
 def _read_unit(value: Value | None) -> str:
+    """Return the full name of the unit; empty if none is given."""
     expected = "the name of a systemd service"
     name = value.text(expected) if value else None
     if value is None or name is None or name == "auto":
@@ -447,6 +449,7 @@ def _read_unit(value: Value | None) -> str:
 
 
 def _read_bin_dir(value: Value | None) -> str:
+    """Return the directory without a trailing slash; empty if none is given."""
     expected = "the absolute path of a directory on the hosts"
     path = value.text(expected) if value else None
     if value is None or path is None:

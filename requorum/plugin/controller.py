@@ -337,8 +337,7 @@ class Controller(StepRunner):
                     end = end_of(self.run.journal, step)
                     changed = end.reason if end else "The journal has no result for this step."
             except JournalError as error:
-                lost = f"The interruption of {step} is missing from the journal."
-                self._write_error(lost, error)
+                self._write_error(f"The interruption of {step} is missing from the journal.", error)
                 continue
             report.longrepr = visible(failure_block(f"Interrupted: {why}.", changed=changed))
 
@@ -494,9 +493,8 @@ QUIET_SECONDS = 1.0
 def finish_fetching(background: BackgroundFetch, write: Write) -> None:
     """Wait for the pending fetches, unless the operator skips them, and name the backups that are only on their hosts."""
     skipped = threading.Event()
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    previous = {number: signal.getsignal(number) for number in numbers}
-    for number in numbers:
+    previous = {number: signal.getsignal(number) for number in signals.NUMBERS}
+    for number in signals.NUMBERS:
         if number != signal.SIGHUP or previous[number] is not signal.SIG_IGN:
             signal.signal(number, lambda *_: skipped.set())
     try:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import NoReturn
 
+NUMBERS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 STOP_SIGNALS = "Ctrl-C, SIGTERM or SIGHUP"
 """The signals, for messages."""
 
@@ -22,7 +23,7 @@ def install_handlers() -> None:
 
 
 def ignore() -> None:
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in NUMBERS:
         signal.signal(number, signal.SIG_IGN)
 
 

@@ -216,7 +216,6 @@ class _Query(_Handler):  # type: ignore[misc]
 
 
 def _would_accept(transport: paramiko.Transport, user: str, blob: bytes) -> bool:
-    """Return whether the host confirms that this key or certificate may log in as `user`."""
     query = transport.auth_handler = _Query(transport, user, blob)
     query._request_auth()
     with suppress(paramiko.AuthenticationException):  # it is raised for any reply other than a completed login

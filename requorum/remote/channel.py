@@ -134,7 +134,6 @@ class Marked:
         self.began = False
 
     def write(self, data: bytes) -> None:
-        """Search for the mark, or forward the bytes once it has been seen."""
         if self.began:
             self._sink.write(data)
             return

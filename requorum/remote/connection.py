@@ -393,15 +393,13 @@ class SshSession:
 
     def send_input(self, data: bytes, file: BinaryIO | None) -> None:
         channel = self.channel
-        try:
+        # The script may end without reading all of it, or the connection may be gone: the reader finds out which.
+        with suppress(OSError, EOFError, paramiko.SSHException):
             channel.sendall(data)
             # One packet's worth at a time, because sendall copies all that is left after each packet.
             for block in read_blocks(file, channel.out_max_packet_size - _PACKET_OVERHEAD) if file else ():
                 channel.sendall(block)
             channel.shutdown_write()
-        except (OSError, EOFError, paramiko.SSHException):
-            # The script ended without reading all of it, or the connection is gone: the reader finds out which.
-            return
 
     def wait(self, seconds: float) -> int:
         if not self.channel.status_event.wait(seconds):

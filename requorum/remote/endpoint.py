@@ -58,7 +58,6 @@ class Endpoint:
 
     @property
     def account(self) -> str:
-        """Identifies the user on this server."""
         return f"{self.user}@{self.address} port {self.port}"
 
 

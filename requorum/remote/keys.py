@@ -65,7 +65,6 @@ class SigningKey(paramiko.PKey):
         self._signer = signer
 
     def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> Any:
-        """Return the signature, or an empty one if signing fails."""
         try:
             return self._signer.sign_ssh_data(data, algorithm)
         except (paramiko.SSHException, OSError) as error:

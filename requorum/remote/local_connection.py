@@ -61,8 +61,6 @@ class LocalConnection:
 
 
 class LocalSession:
-    """A `Session` in a child process."""
-
     def __init__(self, environment: dict[str, str]) -> None:
         self._environment = environment
         self._lock = threading.Lock()  # no descriptor is closed, and then reused, while another thread uses it

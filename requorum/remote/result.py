@@ -38,11 +38,6 @@ class Output:
     """The script as the caller gave it."""
 
 
-def as_file(result: Result | Output) -> str:
-    """Return stdout as file content that can be written back unchanged. Invalid UTF-8 uses `surrogateescape`."""
-    return result.stdout_bytes.decode("utf-8", errors="surrogateescape")
-
-
 @dataclass(frozen=True, slots=True)
 class CommandEnded:
     """A command as reported for the journal, with secrets redacted and output capped."""

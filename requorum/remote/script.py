@@ -11,7 +11,6 @@ The login shell parses the command line, so it must be a POSIX shell. Anything i
 from __future__ import annotations
 
 import base64
-import binascii
 import secrets
 import shlex
 from collections.abc import Mapping, Sequence
@@ -205,7 +204,7 @@ def _frame(line: bytes) -> tuple[int, Output] | None:
         truncated = max(len(out), len(err)) > STREAM_BYTES
         out, err = out[:STREAM_BYTES], err[:STREAM_BYTES]
         return int(number), Output(int(exit_code), as_text(out), as_text(err), truncated, out)
-    except (ValueError, binascii.Error):
+    except ValueError:
         return None  # a truncated frame counts as missing
 
 

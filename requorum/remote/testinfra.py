@@ -70,8 +70,6 @@ def _declare_if_known(command: str) -> str:
 
 
 class Backend(BaseBackend):
-    """A testinfra backend for one host or for the control node."""
-
     NAME = "requorum"
 
     def __init__(self, remote: Remote | LocalRunner) -> None:

@@ -77,7 +77,6 @@ _LINE_BYTES = 300
 
 
 def is_watched(script: str) -> bool:
-    """Return whether a script reports its progress."""
     return "rq_watch" in script
 
 

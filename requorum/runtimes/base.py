@@ -73,11 +73,9 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         return []
 
     def apply_command(self, facts: HostFacts) -> str:
-        """Return the command that restarts the unit with its edited files."""
         return f"systemctl daemon-reload && systemctl restart --no-block {facts.unit.runtime.short}"
 
     def definition_command(self, facts: HostFacts) -> str:
-        """Return the command that shows the unit's files."""
         return f"systemctl cat {facts.unit.runtime.short}"
 
     def program_advice(self, facts: HostFacts) -> ProgramAdvice:
@@ -117,7 +115,6 @@ def format_steps(steps: Sequence[ManualStep]) -> str:
 
 
 def check_unit_loaded(facts: HostFacts) -> list[Problem]:
-    """Return a problem if systemd cannot load the unit that runs etcd."""
     unit = facts.unit
     if unit.load in ("loaded", "masked"):
         return []
@@ -133,7 +130,6 @@ def check_unit_loaded(facts: HostFacts) -> list[Problem]:
 
 
 def config_not_read(facts: HostFacts) -> Problem:
-    """Return the problem that etcd is started without the only configuration file that was found."""
     runtime = facts.unit.runtime
     return Problem(
         "config-not-read",

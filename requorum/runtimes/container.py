@@ -165,12 +165,9 @@ class Container(UnitRuntime):
 
 
 def _engine(facts: HostFacts) -> str:
-    """Return the program that runs the container."""
-    source = facts.conf.source
-    is_resolved = facts.conf.launch is not None
-    container = (
-        source.resolve(facts.conf.texts).command.container if is_resolved and isinstance(source, UnitSource) else None
-    )
+    source, container = facts.conf.source, None
+    if isinstance(source, UnitSource) and facts.conf.launch is not None:
+        container = source.resolve(facts.conf.texts).command.container
     return (container or parse_run(facts.unit.exec_start)).engine
 
 

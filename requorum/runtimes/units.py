@@ -80,12 +80,8 @@ class UnitRuntime(Runtime):
 
     def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
         """Write the files. The facts report a force if the first drop-in exists, so the second never exists without it."""
-        host, conf, runtime, overlay = (
-            facts.name,
-            facts.conf,
-            facts.unit.runtime,
-            _overlay(facts, leads_joins=leads_joins),
-        )
+        host, conf, runtime = facts.name, facts.conf, facts.unit.runtime
+        overlay = _overlay(facts, leads_joins=leads_joins)
         texts = {**conf.texts, **(conf.source.generated if isinstance(conf.source, UnitSource) else {})}
         readers = {"reader": facts.unit.user, "reader_of": conf.data_dir}
         changes: list[Change] = [
@@ -155,12 +151,10 @@ class UnitRuntime(Runtime):
         return f"journalctl -u {facts.unit.runtime.short}"
 
     def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
-        short = facts.unit.runtime.short
         return (
             f"Remove --{flag} from the unit, whatever its value. This shows the unit's files:\n"
-            f"  systemctl cat {short}\n"
-            "Then run:\n"
-            f"  systemctl daemon-reload && systemctl restart --no-block {short}"
+            f"  {self.definition_command(facts)}\n"
+            f"Then run:\n  {self.apply_command(facts)}"
         )
 
 

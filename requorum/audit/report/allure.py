@@ -115,7 +115,6 @@ class _Writer:
         (self.directory / TestResult.file_pattern.format(prefix=result.uuid)).write_text(text, encoding="utf-8")
 
     def command(self, command: CommandReport) -> TestStepResult:
-        """Convert a command. Its text and output go into one attachment."""
         code = "no exit status" if command.exit is None else f"exit {command.exit}"
         item = _item(f"{clock(command.at)} UTC  {command_title(command.command)}  → {code}",
                      Status.BROKEN if command.exit is None else Status.PASSED, command.at, command.at)  # fmt: skip
@@ -126,7 +125,6 @@ class _Writer:
         return item
 
     def change(self, change: ChangeReport) -> TestStepResult:
-        """Convert a change: first its command or diff, then the commands that applied it."""
         status = {"failed": Status.FAILED, "unknown": Status.BROKEN}.get(change.result, Status.PASSED)
         item = _item(
             f"{clock(change.began)} UTC  {change.title}: {change.result}",
@@ -180,7 +178,6 @@ class _Writer:
         return result
 
     def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
-        """Convert the survey of one host: its facts, then its commands."""
         result = self._result(report, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
         surveyed = next((s for s in report.hosts if s.record.host == host), None)
         reached = surveyed is None or surveyed.record.reached
@@ -262,7 +259,6 @@ def _write_json(path: Path, data: object) -> None:
 
 
 def _survey(report: Report) -> Iterable[tuple[str, list[Event]]]:
-    """Return each host with its events outside of the steps, in survey order."""
     hosts: dict[str, list[Event]] = {surveyed.record.host: [] for surveyed in report.hosts}
     for event in report.survey:
         host = event.host if isinstance(event, (CommandReport, ChangeReport, NoteReport)) else ""

@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.audit.integrity.seal import ALLURE
 from requorum.bundle import cache_directory
 
 PINNED = Path(__file__).parent / "allure_cli"
@@ -39,7 +40,6 @@ RUN_SECONDS = 60.0
 """How long the page may delay the end of a run."""
 COMMAND_SECONDS = 600.0
 
-_RESULTS = "allure-results"
 _POLICY = (
     '<meta http-equiv="Content-Security-Policy" '
     "content=\"default-src 'unsafe-inline' 'unsafe-eval' data: blob:; form-action 'none'\">"
@@ -198,7 +198,7 @@ def without_network(page: str) -> str:
 
 
 def _results_of(folder: Path) -> Path:
-    results = (folder / _RESULTS).absolute()
+    results = (folder / ALLURE).absolute()
     if not any(results.glob("*-result.json")):
         raise AllureError(f"There are no Allure results in {results}.")
     return results
@@ -227,7 +227,7 @@ def _arguments(allure: Allure, results: Path, scratch: Path) -> tuple[str, ...]:
     if allure.major < 3:
         return (str(results), "--single-file", "--output", "out")
     # Allure 3 reads the path as a glob pattern, and does not follow a link.
-    shutil.copytree(results, scratch / _RESULTS)
+    shutil.copytree(results, scratch / ALLURE)
     options = {
         "singleFile": True,
         "groupBy": ["parentSuite", "suite"],
@@ -236,7 +236,7 @@ def _arguments(allure: Allure, results: Path, scratch: Path) -> tuple[str, ...]:
     }
     config = {"name": _title(results), "plugins": {"awesome": {"options": options}}}
     (scratch / "allurerc.json").write_text(json.dumps(config), encoding="utf-8")
-    return (_RESULTS, "--config", "allurerc.json", "--output", "out")
+    return (ALLURE, "--config", "allurerc.json", "--output", "out")
 
 
 def _title(results: Path) -> str:

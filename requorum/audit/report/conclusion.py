@@ -9,6 +9,7 @@ from requorum import invocation
 from requorum.audit.journal.changes import ChangeReport
 from requorum.audit.journal.records import ABORT_TOO_LATE, Ended, Run
 from requorum.audit.report.model import Effect, Report, StepReport
+from requorum.audit.text import plural
 
 INTERRUPTED = "interrupted"
 """The outcome class of a run that was cut short, whether or not it recorded its end."""
@@ -89,7 +90,7 @@ def _outcome(report: Report, stopped_by: tuple[StepReport, ...]) -> _Outcome:
     chain, run, ended = report.chain, report.run, report.ended
     if chain.fault:
         explanation = (
-            f"This page covers only the {_count(chain.records, 'record')} before line {chain.line}. "
+            f"This page covers only the {plural(chain.records, 'record')} before line {chain.line}. "
             "Do not rely on it. Check the hosts themselves."
         )
         return "bad", "JOURNAL BROKEN", f"verification fails at line {chain.line}", explanation
@@ -124,7 +125,7 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
         return "warn", "HEALTHY BUT EMPTY", changes, explanation
     skipped = sum(step.outcome == "skipped" for step in report.steps)
     if run.mode == "checks" and skipped:
-        explanation = f"No check failed, but {_count(skipped, 'check')} could not be evaluated. The reasons are below."
+        explanation = f"No check failed, but {plural(skipped, 'check')} could not be evaluated. The reasons are below."
         return "warn", "NO CHECK FAILED", changes, explanation
     if run.mode == "checks":
         return "good", "CHECKS PASSED", changes, "The checks found no problem."
@@ -176,10 +177,10 @@ def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport
 def _describe_changes(report: Report) -> str:
     """Summarise the changes in a few words. A failed change counts, because it may be partly applied."""
     if report.unknown_changes:
-        return f"the result of {_count(len(report.unknown_changes), 'change')} is unknown"
+        return f"the result of {plural(len(report.unknown_changes), 'change')} is unknown"
     if not report.effective_changes:
         return "nothing was changed"
-    return f"{_count(len(report.effective_changes), 'change')} made, none with an unknown result"
+    return f"{plural(len(report.effective_changes), 'change')} made, none with an unknown result"
 
 
 def _describe_failure(report: Report, stopped_by: tuple[StepReport, ...]) -> str:
@@ -190,7 +191,7 @@ def _describe_failure(report: Report, stopped_by: tuple[StepReport, ...]) -> str
     for effect in (Effect.UNKNOWN, Effect.UNVERIFIED, Effect.ROLLED_BACK):
         if effect in effects:
             return str(effect.value)
-    return f"{_count(len(report.effective_changes), 'change')} made before the failure"
+    return f"{plural(len(report.effective_changes), 'change')} made before the failure"
 
 
 def _advice(report: Report, stopped_by: tuple[StepReport, ...]) -> tuple[str, ...]:
@@ -228,10 +229,6 @@ def _next_command(report: Report, tone: Tone) -> str:
 
 def _is_healthy(report: Report) -> bool:
     return report.verdict is not None and report.verdict.verdict == "healthy"
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def _as_sentence(text: str) -> str:

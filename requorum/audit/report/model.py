@@ -146,7 +146,6 @@ class StepReport:
 
     @property
     def effective_changes(self) -> tuple[ChangeReport, ...]:
-        """The changes of this step that altered a host, or may have."""
         return tuple(change for change in self.changes if change.has_effect)
 
     @property
@@ -234,7 +233,6 @@ class Report:
 
     @property
     def is_restore(self) -> bool:
-        """Whether the run plans, carries out or rolls back a restore."""
         return self.snapshot is not None and self.snapshot.is_restore
 
     @property
@@ -250,7 +248,6 @@ class Report:
 
     @property
     def effective_changes(self) -> tuple[ChangeReport, ...]:
-        """The changes that altered a host, or may have."""
         return tuple(change for change in self.changes if change.has_effect)
 
     @property

@@ -206,9 +206,8 @@ def _states(report: Report) -> Iterator[StateChange]:
         for step in _steps_by_host(report, with_verified=True):
             if step.host in members:
                 yield from _states_of_step(step, report.last)
-        for host in members if report.ended else ():
-            if report.ended and host in report.ended.healthy:
-                yield StateChange(report.last, host, "serving")
+        healthy = report.ended.healthy if report.ended else ()
+        yield from (StateChange(report.last, host, "serving") for host in members if host in healthy)
 
 
 def _states_of_step(step: StepReport, last: str) -> Iterator[StateChange]:

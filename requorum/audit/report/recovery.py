@@ -64,7 +64,6 @@ class Recovery:
 
     @property
     def began(self) -> str:
-        """The start of the first run that is known."""
         return next((run.began for run in self.runs if run.began), "")
 
     @property
@@ -73,7 +72,6 @@ class Recovery:
 
     @property
     def reasons(self) -> tuple[str, ...]:
-        """The distinct values of `--reason`."""
         return tuple(dict.fromkeys(run.reason for run in self.runs if run.reason))
 
     @property

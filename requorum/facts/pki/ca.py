@@ -182,6 +182,7 @@ def parse(output: str) -> Ca:
 
 
 def _parse_keys(lines: Sequence[str]) -> tuple[tuple[CaKey, ...], bool]:
+    """Return the keys in the output of `_KEYS`, and whether the host has openssl. Raises ValueError for a malformed line."""
     keys, has_openssl = [], True
     for line in lines:
         match line.removeprefix(_BESIDE).split(" ", 2):

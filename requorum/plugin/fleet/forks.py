@@ -18,8 +18,6 @@ import pytest
 from requorum.plugin import signals
 from requorum.plugin.options import usage_error
 
-_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-
 Job = tuple[Callable[[], int], Path]
 """A function that returns an exit code, and the file for its output."""
 
@@ -40,7 +38,7 @@ class Forks:
 
         Raises UsageError if not even one process can be started.
         """
-        for number in _SIGNALS:
+        for number in signals.NUMBERS:
             if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
                 signal.signal(number, self._stop)
         waiting = list(enumerate(jobs))
@@ -73,7 +71,7 @@ class Forks:
         """Start a job, unless the jobs were stopped, or the system has no room for it until another has ended."""
         sys.stdout.flush()
         sys.stderr.flush()
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signals.NUMBERS)
         try:
             if self.is_stopped:
                 return False
@@ -103,7 +101,7 @@ def _run_child(function: Callable[[], int], output: Path) -> NoReturn:
             os.dup2(source, target)
         signal.signal(signal.SIGINT, signal.default_int_handler)
         signals.install_handlers()
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, signals.NUMBERS)
         code = function()
     except KeyboardInterrupt:
         code = pytest.ExitCode.INTERRUPTED

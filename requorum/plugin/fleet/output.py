@@ -49,7 +49,6 @@ def reports(entries: Sequence[Entry]) -> str:
 
 
 def summary(entries: Sequence[Entry]) -> str:
-    """Return the table, with one row for each inventory."""
     return table([_HEADER, *((entry.name, result_of(entry), *_figures(entry.findings.status)) for entry in entries)])
 
 

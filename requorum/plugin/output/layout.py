@@ -98,13 +98,11 @@ def labelled(label: str, *messages: str) -> str:
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
-    """Return rows as left-aligned columns."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
 
 def flatten(text: str) -> str:
-    """Return the text with each run of whitespace replaced by one space."""
     return " ".join(text.split())
 
 

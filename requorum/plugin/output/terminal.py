@@ -159,7 +159,6 @@ class Follower:
             self._print_result(entry, record)
 
     def _print_slow_changes(self) -> None:
-        """Announce each slow change once."""
         for change in self._log.unresolved:
             since = self._first_seen.setdefault(change.record, time.monotonic())
             if change.record not in self._announced and time.monotonic() - since > SLOW_CHANGE_SECONDS:

@@ -45,7 +45,6 @@ class Approved:
 
     @property
     def sha256(self) -> str:
-        """What `sha256sum` prints for the file."""
         return hashlib.sha256(self.content).hexdigest()
 
 
@@ -103,11 +102,10 @@ class Approval:
             return
         self._keep(approved)
         if in_force not in ("", approved.sha256):
+            began = f"Recovery {run.recovery} began under another plan, {in_force[:12]}."
             self._refuse(
                 approved,
-                [
-                    f"Recovery {run.recovery} began under another plan, {in_force[:12]}. This one is {approved.sha256[:12]}."
-                ],
+                [f"{began} This one is {approved.sha256[:12]}."],
                 f"Resume with that plan. It is the {plan_file.NAME} in the directory of each run under it.\n{_WITHOUT}",
             )
         is_resumed = bool(in_force) or self._is_finishing(approved)

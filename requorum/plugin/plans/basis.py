@@ -72,11 +72,8 @@ def _cluster_id(facts: HostFacts) -> str:
 def _final_snapshots(run: Run, host: str) -> list[str]:
     """Return the names of the snapshots that recoveries have saved as their last backup. They outlast the markers."""
     directory = shlex.quote(str(run.inventory.backup.directory))
-    return (
-        run.remotes[host]
-        .run(f"cd {directory} 2>/dev/null && ls -d etcd-snapshot-after-* 2>/dev/null; true")
-        .stdout.split()
-    )
+    command = f"cd {directory} 2>/dev/null && ls -d etcd-snapshot-after-* 2>/dev/null; true"
+    return run.remotes[host].run(command).stdout.split()
 
 
 def _restore_record(facts: HostFacts) -> list[str]:

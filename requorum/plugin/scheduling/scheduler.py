@@ -153,14 +153,12 @@ class Lanes:
         return plans[first]
 
     def _advance(self) -> None:
-        """Start the next group by releasing its item in each lane."""
         self._group = set(self._barriers.advance())
         self._finished = not self._group
         for node, lane in list(self._lanes.items()):
             self._release(node, lane)
 
     def _release(self, node: WorkerController, lane: Lane) -> None:
-        """Let the worker start its queued item if that item is in the current group."""
         if lane.queued is None or lane.queued not in self._group:
             return
         if node.shutting_down:  # the shutdown releases the item, but it has no permit
@@ -181,7 +179,6 @@ class Lanes:
             return  # the worker died; xdist is about to call remove_node, which ends the lane
 
     def _abandon(self, lane: Lane) -> None:
-        """Drop the remaining items of a lane."""
         lost = {*lane.todo, *(() if lane.queued is None else (lane.queued,))}
         lane.todo.clear()
         lane.queued = None

@@ -82,7 +82,6 @@ def require_all_steps(
 
 
 def _steps_in_source(directory: Path) -> list[tuple[str, str]]:
-    """Return the file and function name of every step, by parsing the runbook's source."""
     return [
         (path.name, node.name)
         for path in sorted(directory.glob("test_*.py"))

@@ -85,7 +85,6 @@ def key_of(function: pytest.Function) -> tuple[Path, str]:
 
 
 def site_step_of(function: pytest.Function) -> Step | None:
-    """Return the step that a site's test stands for, or None."""
     site = site_of(function)
     return site.steps.get(key_of(function)) if site else None
 

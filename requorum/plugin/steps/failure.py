@@ -42,12 +42,10 @@ class Failure:
 
     @property
     def found(self) -> str:
-        """Everything that was found, as the journal records it."""
         return "\n".join(unique([*(problem.headline for problem in self.problems), *self.details]))
 
     @property
     def advice(self) -> str:
-        """Everything to do, as the journal records it."""
         return "\n".join(unique(self.next_steps))
 
     def block(self, run_changes: str, is_shown: Callable[[str], bool] = lambda message: False) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from posixpath import dirname
 
@@ -13,6 +12,7 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.machine import disk
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.threads import read_each
 
 STATE_PATHS = ("/run", "/var/lib")
 """Where a recovery keeps its own files on every host."""
@@ -34,9 +34,8 @@ def find(run: Run, host: str, error_text: str) -> FullDisks:
         error_text: the failure's text. The operating system's error in it reveals a disk that was full only briefly.
     """
     paths = _paths(run)
-    with ThreadPoolExecutor(max_workers=max(1, len(paths))) as pool:
-        results = pool.map(lambda name: _full_paths(run, name, paths[name]), paths)
-        full = {name: result for name, result in zip(paths, results, strict=True) if result}
+    results = read_each(paths, lambda name: _full_paths(run, name, paths[name]))
+    full = {name: result for name, result in results.items() if result}
     if _is_full_locally(run):
         full[CONTROL_NODE_LABEL] = [str(run.folder)]
     if full:
