@@ -80,7 +80,6 @@ def plan_rescue(databases: Sequence[Database], stretches: Sequence[Stretch] = ()
         uncertain_keys=tuple(outcome.uncertain),
         missing=outcome.missing,
         members=tuple(read_member(*one) for one in sorted(state.buckets[b"members"].items())),
-        cluster_version=state.buckets[b"cluster"].get(b"clusterVersion", b"")[:20].decode(errors="replace"),
         leases=len(state.buckets[b"lease"]),
         users=len(state.buckets[b"authUsers"]),
         roles=len(state.buckets[b"authRoles"]),

@@ -45,7 +45,6 @@ class Rescue:
     missing: tuple[tuple[int, int], ...]
     """The first and last revision of each range from which records may be missing."""
     members: tuple[DbMember, ...]
-    cluster_version: str
     leases: int
     users: int
     roles: int
