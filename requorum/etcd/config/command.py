@@ -8,9 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from requorum.etcd.config.model import ConfigError, MissingFileError, Port
+from requorum.etcd.config.model import ConfigError, MissingFileError, Port, Volume
 from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, line_of, of_word, origin, plain
-from requorum.etcd.config.volumes import Volume
 from requorum.parsing.env_file import Dialect, EnvFileError, variables
 
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")

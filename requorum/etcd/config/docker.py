@@ -12,9 +12,8 @@ from itertools import groupby
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Container, Files, Slot, Value
 from requorum.etcd.config.env_file import unquoted
-from requorum.etcd.config.model import Port, parse_hosts
+from requorum.etcd.config.model import Port, Volume, parse_hosts
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
-from requorum.etcd.config.volumes import Volume
 from requorum.parsing.env_file import Dialect
 
 STORAGE_CONF = "/etc/containers/storage.conf"

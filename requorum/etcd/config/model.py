@@ -94,6 +94,15 @@ class Port(NamedTuple):
     """The port inside the container."""
 
 
+class Volume(NamedTuple):
+    """What a container engine reports about a named volume."""
+
+    path: str
+    """Its directory on the host; empty if it has none while no container runs."""
+    exists: bool = True
+    """If it does not, `path` is where the engine would create it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Launch:
     """How a unit starts etcd, after variables, shells and wrapper scripts have been resolved."""
@@ -346,6 +355,15 @@ def host_path(path: str, volumes: Sequence[tuple[str, str]]) -> str:
         if f"{path}/".startswith(f"{target.rstrip('/')}/"):
             return posixpath.normpath(f"{source}/{path.removeprefix(target)}")
     return ""
+
+
+def directory_of(mount_point: str, driver: str, options: Mapping[str, str]) -> str:
+    """Return a volume's directory on the host; empty if the engine mounts it only while a container runs."""
+    if driver != "local":
+        return ""
+    if not options.get("device"):
+        return mount_point
+    return options["device"] if {"bind", "rbind"} & set(options.get("o", "").split(",")) else ""
 
 
 def parse_hosts(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:

@@ -19,6 +19,7 @@ from requorum.etcd.config.model import (
     EtcdConfig,
     Launch,
     Setting,
+    Volume,
     defaults_of,
     printable,
     require_valid_urls,
@@ -29,7 +30,6 @@ from requorum.etcd.config.resolve import Resolution, resolve
 from requorum.etcd.config.systemd import Account, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.unit_edit import splices_for
-from requorum.etcd.config.volumes import Volume
 from requorum.etcd.versions import capabilities
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem

@@ -17,8 +17,15 @@ import yaml
 from requorum.etcd.config.compose.differences import changed_mounts, existing_mounts, find_differences
 from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered, parse_rendered
 from requorum.etcd.config.compose.source import ComposeSource
-from requorum.etcd.config.model import CLIENT_PORT, ConfigError, ConfigSource, EtcdConfig, MissingFileError, host_path
-from requorum.etcd.config.volumes import Volume
+from requorum.etcd.config.model import (
+    CLIENT_PORT,
+    ConfigError,
+    ConfigSource,
+    EtcdConfig,
+    MissingFileError,
+    Volume,
+    host_path,
+)
 from requorum.facts.containers.docker import ENGINE, Signs, is_member_command
 from requorum.facts.deployment import config_files, container_engine
 from requorum.facts.deployment.config_files import Files

@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Iterable
 
 from requorum.etcd.config.docker import STORAGE_CONF
-from requorum.etcd.config.volumes import Volume, directory_of
+from requorum.etcd.config.model import Volume, directory_of
 from requorum.facts.containers.docker import DOCKER, ENGINE, START_ALONE
 from requorum.facts.deployment.config_files import Files
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError

@@ -12,8 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from requorum.etcd.config.model import ConfigError, Port, parse_hosts
-from requorum.etcd.config.volumes import Volume, directory_of
+from requorum.etcd.config.model import ConfigError, Port, Volume, directory_of, parse_hosts
 
 
 @dataclass(frozen=True, slots=True)

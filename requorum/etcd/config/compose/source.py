@@ -21,6 +21,7 @@ from requorum.etcd.config.model import (
     EtcdConfig,
     Launch,
     Setting,
+    Volume,
     defaults_of,
     printable,
     require_valid_urls,
@@ -29,7 +30,6 @@ from requorum.etcd.config.model import (
 from requorum.etcd.config.resolve import Start, follow
 from requorum.etcd.config.traced import UNKNOWN, Splice, Traced, given, plain
 from requorum.etcd.config.unit_edit import splices_for
-from requorum.etcd.config.volumes import Volume
 from requorum.etcd.versions import capabilities
 from requorum.parsing.env_file import Dialect
 from requorum.parsing.secrets import HARMLESS_SETTINGS
