@@ -31,6 +31,7 @@ from requorum.facts.pki.certificates import Certificates
 from requorum.facts.state import api as members
 from requorum.facts.state import v2_api
 from requorum.facts.state.api import Api, Member
+from requorum.facts.state.ending import Ending
 from requorum.facts.state.v2_api import NOT_QUERIED, V2
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
@@ -131,6 +132,8 @@ class HostFacts:
     """A copy of a member is running, and takes that member's connections until it is fenced. It is set like `may_start`."""
     activity: Activity | None = None
     """What its process is doing; None unless it runs without serving and was observed."""
+    ending: Ending | None = None
+    """How etcd last ended. A survey reads this only for a member that does not serve."""
     links: tuple[Link, ...] = ()
     """Whether it reaches the other members. They are probed only if a running member should have a leader and has none."""
 

@@ -47,8 +47,9 @@ from requorum.facts.network import ports
 from requorum.facts.network.addresses import answering_command, parse_resolved, resolve_command
 from requorum.facts.pki import ca, certificate_requests, certificates
 from requorum.facts.state import api as members
-from requorum.facts.state import service_log, v2_api
+from requorum.facts.state import ending, service_log, v2_api
 from requorum.facts.state.database import read_database
+from requorum.facts.state.ending import Ending
 from requorum.parsing.errors import FileContentError
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import THIS_MACHINE, host_of
@@ -371,11 +372,11 @@ class Surveyor:
         return fresh if fresh.api.is_healthy else facts
 
     def _with_data(self, facts: HostFacts) -> HostFacts:
-        with ThreadPoolExecutor(max_workers=3) as pool:  # in parallel, because a container's log is slow to read
+        with ThreadPoolExecutor(max_workers=4) as pool:  # in parallel, because a container's log is slow to read
             lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
-            observed = pool.submit(self._activity, facts)
+            observed, ended = pool.submit(self._activity, facts), pool.submit(self.ending, facts)
             data = self.data(facts)
-        facts = replace(facts, activity=observed.result())
+        facts = replace(facts, activity=observed.result(), ending=ended.result())
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
             data = replace(data, crash=data.crash or crashed.result())
         if (at := lost.result()) is not None:
@@ -427,6 +428,13 @@ class Surveyor:
             return None
         try:  # not recorded: etcd may log keys
             return service_log.parse_crash(self.remotes[facts.name].run(service_log.CRASH_COMMAND, seconds=20).stdout)
+        except RemoteError:
+            return None
+
+    def ending(self, facts: HostFacts) -> Ending | None:
+        """Return how etcd last ended; None if that is unknown, was deliberate, or is long ago."""
+        try:
+            return ending.parse(self.remotes[facts.name].run(ending.COMMAND, seconds=30).stdout)
         except RemoteError:
             return None
 

@@ -44,6 +44,7 @@ class Manifest:
     """The `runAsUser` of the container, or else of the pod; empty if neither has one."""
     group: str = ""
     """The same for `runAsGroup`."""
+    memory_limit: str = ""
 
     @property
     def sha256(self) -> str:
@@ -120,6 +121,7 @@ def parse(text: str, path: str) -> Manifest:
         liveness_seconds=_patience(child(container, PROBE), is_starting=False),
         user=str(user.value) if user else "",
         group=str(group.value) if group else "",
+        memory_limit=str(getattr(child(container, "resources", "limits", "memory"), "value", "")),
     )
 
 

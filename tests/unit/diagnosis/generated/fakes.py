@@ -79,6 +79,7 @@ def fake_hosts(world: World) -> Iterator[None]:
         (surveyor, "observe", lambda _, facts: Activity(facts.processes[0]) if facts.processes else None),
         (surveyor, "probe_members", lambda *_: {}),  # The network is intact.
         (surveyor, "locate_member", _locate),
+        (Surveyor, "ending", lambda _, facts: None),
         (Surveyor, "leader_lost", lambda _, facts: None),
         (
             histories,

@@ -18,7 +18,7 @@ from requorum.etcd.storage import raft_snapshot
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
 from requorum.facts.machine import activity
 from requorum.facts.network import peers
-from requorum.facts.state import service_log
+from requorum.facts.state import ending, service_log
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote import Output, UnexpectedOutputError
@@ -77,6 +77,9 @@ class Counted(LocalShell):
         if script in (service_log.LEADER_COMMAND, service_log.CRASH_COMMAND):
             self.meanwhile.append("crash" if script == service_log.CRASH_COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
+        if script == ending.COMMAND:
+            self.meanwhile.append("ending")
+            return Said(0, "", "")
         if "\n{ dial " in script:  # the recorded WAL lists members that are on none of these hosts
             self.probes += 1
             return Said(0, "", "")
@@ -162,7 +165,7 @@ def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
     assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log"]
-    assert sorted(hosts[name(0)].meanwhile) == ["crash", "leader loss"]
+    assert sorted(hosts[name(0)].meanwhile) == ["crash", "ending", "leader loss"]
     assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log"]] * 2
 
 

@@ -1,0 +1,277 @@
+"""Read how etcd last ended, from its service log and from whatever supervises it.
+
+A supervisor forgets the last end when it starts etcd again, so its log or its events come first. Its present state only
+adds what they lack. Both are reduced to one list of timed lines, which is then split into runs.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from itertools import takewhile
+
+from requorum.facts.deployment.preamble import TLS_FILES, variable_of
+from requorum.facts.deployment.runtime import LOG
+from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.state.service_log import FATAL
+from requorum.parsing.etcd_log import readable_log
+from requorum.remote.recording import recorded_errors
+
+RECENT_SECONDS = 600
+"""Once a process has run this long, the end of the one before it is of no interest."""
+_LOADED = "ready to serve client requests|is starting a new election|failed to publish|publish error"
+_NO_FILES = "too many open files"
+_RELOADED = "/run/systemd/generator"
+"""systemd creates this directory again at each reload and each boot."""
+_PROPERTIES = (
+    "ExecMainCode,ExecMainStatus,ExecMainExitTimestamp,Result,NeedDaemonReload,"
+    "MemoryLimit,TimeoutStartUSec,LimitNOFILE,FragmentPath,DropInPaths,EnvironmentFiles,ExecStart,ExecStartPre"
+)
+
+COMMAND = rf"""#: read how etcd last ended
+{LOG}{IS_RUNNING}
+! etcd_lives {RECENT_SECONDS} || exit 0
+find_runtime
+state() {{  # reduces the JSON description of a container to one line without its settings
+  grep -oiE '"(StartedAt|FinishedAt|ExitCode|OOMKilled|Reason|Memory)": *"?[^",}}]*' | tr -d '" ' | xargs -r echo state
+}}
+shown= log=
+if has_own_unit; then
+  # systemd 219 has neither the last two properties, nor times with fractions of a second.
+  shown=$(TZ=UTC systemctl show "$unit" -p {_PROPERTIES},MemoryMax,LimitNOFILESoft) ||
+    shown=$(TZ=UTC systemctl show "$unit" -p {_PROPERTIES})
+  grep -E '^(ExecMain|Result|Need|Memory|Timeout|Limit)' <<< "$shown"
+  log=$(timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all -o short-iso-precise)
+  [ -z "$etcd_container" ] || {{ if [[ $shown == *podman* ]]; then timeout -k 1 5 podman container inspect "$etcd_container"
+    else docker_is_up && ask_docker container inspect "$etcd_container"; fi | state | grep -oi 'Memory:.*\|OOMKilled:true'; }}
+elif is_run_by_kubelet; then
+  for id in $(ls -t /var/log/containers/*etcd-*_kube-system_etcd-*.log | head -n 3); do
+    id=${{id##*-}}; id=${{id%.log}}
+    {{ cat /var/lib/containerd/io.containerd.grpc.v1.cri/containers/"$id"/status || timeout -k 1 3 crictl inspect "$id" ||
+      {{ docker_is_up && ask_docker container inspect "$id"; }}; }} | state
+  done
+elif docker_is_up && id=$(service_ids | head -n 1) && [ -n "$id" ]; then
+  ask_docker container inspect "$id" | state
+  ask_docker events --since 1 --until "$(date +%s.%N)" -f container="$id" -f event=start -f event=die -f event=oom -f event=kill |
+    sed -E 's/^([^ ]+) container ([a-z]+) (.*[( ](exitCode=[0-9]+))?.*/\1 - engine: \2 \4/'
+fi 2>/dev/null
+{{ printf '%s\nUsage\n' "${{log:-$(timed_log 3000)}}" |  # the last word makes grep print the end of the log
+    grep -aE -B 3 ' systemd\[1\]: |{FATAL}|{_LOADED}|{_NO_FILES}|(^| )[Uu]sage(:|$| of)' | tail -n 800 | cut -c 1-800
+  timeout -k 1 3 journalctl -k -n 3000 --no-pager -o short-iso | grep -E "Killed process [0-9]+ \(${{etcd_comm:-etcd}}\)"
+  mapfile -t files < <(grep -oE '/[^ ;"]+' <<< "$shown"; type -P etcd; printf '%s\n' "$etcd_config_files" "$etcd_path" \
+    {" ".join(f'"${variable_of(name)}"' for name in TLS_FILES)} $pod_manifest /etc/group {_RELOADED})
+  for at in "${{files[@]}}"; do
+    [[ ! -f $at && $at != {_RELOADED} ]] || {{ stat -c 'file %.6Z %n' "$at"; stat -Lc 'file %.6Z %n' "$at"; }}
+  done
+  for at in "${{files[@]}}" "$etcd_data_dir"/member/snap/db "$etcd_wal_dir"/*.wal; do
+    while [[ $at == /?* ]]; do printf '%s\0' "$at"; at=${{at%/*}}; done
+  done | sort -zu | timeout 3 xargs -0 stat -Lc 'path %.6Z %U:%G %a %n'
+  for at in "$etcd_data_dir" "$etcd_wal_dir"; do
+    timeout 1 findmnt -nro OPTIONS,TARGET -T "$at" | tail -n 1 | sed -nE 's/^ro(,[^ ]*)? /read-only /p'
+  done
+}} 2>/dev/null
+! etcd_lives || echo lives=yes
+echo "now=$(date +%s)"
+"""
+"""Its output is not recorded, because etcd may log keys."""
+
+_TIME = r"(\d{4}-\d\d-\d\d)[T ]([\d:]{8})(\.\d+)? ?(Z|UTC|[+-][\d:]{4,5})"
+_LINE = re.compile(_TIME + r" (?:\S+ (\S+\[\d+\]|engine|kernel): )?(.*)")
+_EXIT = re.compile(r"(?i)(main|control) process exited, code=(\w+),? status=(\d+)|^die exitCode=(\d+)")
+_RESULT = re.compile(r"Failed with result '([a-z-]+)'")
+_NOT_EXECUTED = re.compile("Failed to load environment files|Dependency failed for ")
+_NOT_AN_ERROR = re.compile(r'^\s|^$|"level":"(info|debug)"| [IDN] \| ')
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """The last end of etcd, unless that was a deliberate stop."""
+
+    at: float
+    """Unix time, by the host's clock."""
+    seconds: float = 0
+    """How long that run lasted."""
+    status: int | None = None
+    signal: str = ""
+    """Such as `KILL`. A container's status above 128 is given as a signal."""
+    result: str = ""
+    """As systemd names it, such as `oom-kill` or `timeout`. `control` means that another command of the unit failed."""
+    times: int = 1
+    """How many runs in a row are known to have ended like this."""
+    errors: tuple[str, ...] = ()
+    """The fatal errors of that run or, if it failed without one, its last lines."""
+    has_loaded: bool = False
+    """That run got past loading its data."""
+    is_restarted: bool = False
+    """A newer process is running."""
+    changed: tuple[str, ...] = ()
+    """What has changed since that run began, of the files that define and configure etcd and those in `denied`."""
+    memory_limit: int = 0
+    """The bytes that the unit or the container may use; 0 if there is no limit."""
+    start_timeout: str = ""
+    open_files: int = 0
+    denied: tuple[str, ...] = ()
+    """The paths to which etcd was denied access, each with its owner and mode."""
+    read_only: tuple[str, ...] = ()
+    """The mount points of the data and the WAL that are read-only now."""
+
+
+@dataclass(slots=True)
+class _Run:
+    began: float = 0
+    end: Ending | None = None
+    is_stopped: bool = False
+    is_ready: bool = False
+    lines: list[str] = field(default_factory=list)
+
+    @property
+    def has_loaded(self) -> bool:
+        return any(re.search(_LOADED, line) for line in self.lines)
+
+    @property
+    def errors(self) -> tuple[str, ...]:
+        said = [line for line in self.lines if re.search(FATAL, f"time {line}") or _NOT_EXECUTED.search(line)]
+        if not said and self.end and self.end.status:
+            before_usage = takewhile(lambda line: not line.lower().startswith("usage"), self.lines)
+            said = [line for line in before_usage if not _NOT_AN_ERROR.search(line)][-2:]
+        said += [line for line in self.lines if _NO_FILES in line][-1:]
+        texts = ("".join(filter(str.isprintable, readable_log(recorded_errors(line))))[:300] for line in said)
+        return tuple(dict.fromkeys(texts))[-3:]
+
+    def note(self, at: float, source: str, text: str) -> None:
+        """Take in what the supervisor says of this run. The first statement about each detail counts."""
+        end = self.end or Ending(at, at - self.began if self.began else 0)
+        if (found := _EXIT.search(text)) and end.status is None and not end.signal:
+            number = int(found[3] or found[4])
+            is_signal = found[2] in ("killed", "dumped") or 128 < number < 160
+            name = _SIGNALS.get(number % 128, str(number % 128)) if is_signal else ""
+            result = end.result or ("control" if (found[1] or "").lower() == "control" else "")
+            self.end = replace(end, status=None if name else number, signal=name, result=result)
+        elif "OOM killer" in text or (source, text.strip()) == ("engine", "oom"):
+            self.end = replace(end, result="oom-kill")
+        elif "start operation timed out" in text.lower():
+            self.end = replace(end, result="timeout")
+        elif (found := _RESULT.search(text)) and not end.result and "start-limit" not in found[1]:
+            self.end = replace(end, result=found[1])
+        elif text.startswith(("Stopping ", "kill")) and not self.end:
+            self.is_stopped = True
+
+
+_SIGNALS = {1: "HUP", 2: "INT", 4: "ILL", 6: "ABRT", 7: "BUS", 9: "KILL", 11: "SEGV", 15: "TERM", 25: "XFSZ", 31: "SYS"}
+"""Linux's numbers, which may differ from the control node's."""
+
+
+def parse(output: str) -> Ending | None:
+    """Return the ending in the output of COMMAND; None if there is none, or if etcd has got further since."""
+    lines = output.splitlines()
+    values = dict(line.partition("=")[::2] for line in lines if re.match(r"\w+=", line))
+    if not values.get("now", "").isdecimal():
+        return None
+    events = [(_time(line), found[5] or "", found[6]) for line in lines if (found := _LINE.match(line))]
+    if not any(source == "engine" for _, source, _ in events):
+        events += _events_in_states(lines, values)
+    runs, is_restarted = _split(sorted(events, key=lambda event: event[0])), "lives" in values
+    present = runs.pop() if is_restarted and runs and not runs[-1].end else None
+    runs = [run for run in runs if run.has_loaded or (run.end and not run.is_stopped)]
+    if not runs or runs[-1].is_stopped or (end := runs[-1].end) is None:
+        return None
+    if present and int(values["now"]) - present.began > 2 * end.seconds + 30:
+        return None
+    kills = [at for at, source, _ in events if source == "kernel" and abs(at - end.at) <= 2]
+    is_out_of_memory = end.signal == "KILL" and (bool(kills) or "OOMKilled:true" in lines)
+    run, how = runs[-1], (end.status, end.signal)
+    alike = takewhile(
+        lambda one: one.end and not one.is_stopped and (one.end.status, one.end.signal) == how, runs[::-1]
+    )
+    denied = _find_denied(run.errors, lines)
+    stamps = [(float(found[1]), found[2]) for line in lines if (found := re.match(r"file ([\d.]+) (.+)", line))]
+    changed = [path for at, path in stamps if at > (run.began or end.at)]
+    changed += [_RELOADED] * (values.get("NeedDaemonReload") == "yes")
+    changed += [path for path, (at, _, _) in denied.items() if at > end.at]
+    limits = re.findall(r"(?m)^(?:MemoryMax=|MemoryLimit=|(?:state .*)?Memory:)([1-9]\d{0,17})\b", output)
+    open_files = values.get("LimitNOFILESoft") or values.get("LimitNOFILE", "")
+    return replace(
+        end,
+        result="oom-kill" if is_out_of_memory else end.result,
+        times=len(list(alike)),
+        errors=run.errors,
+        has_loaded=run.has_loaded,
+        is_restarted=is_restarted,
+        changed=tuple(dict.fromkeys("systemd's configuration" if one == _RELOADED else one for one in changed)),
+        memory_limit=min(map(int, limits), default=0),
+        start_timeout=values.get("TimeoutStartUSec", ""),
+        open_files=int(open_files) if open_files.isdecimal() else 0,
+        denied=tuple(f"{path} ({access})" for path, (_, access, is_shown) in denied.items() if is_shown),
+        read_only=tuple(dict.fromkeys(re.findall(r"(?m)^read-only (.+)", output))),
+    )
+
+
+def _time(text: str) -> float:
+    """Return the Unix time in a timestamp, or in containerd's nanoseconds. It is not positive if there is none."""
+    if found := re.search(_TIME, text):
+        with suppress(ValueError):
+            whole = datetime.strptime(f"{found[1]} {found[2]}{found[4].replace('UTC', 'Z')}", "%Y-%m-%d %H:%M:%S%z")
+            return whole.timestamp() + float(found[3] or 0)
+    return int(text) / 1e9 if text.isdecimal() else 0
+
+
+def _events_in_states(lines: list[str], unit: Mapping[str, str]) -> Iterator[tuple[float, str, str]]:
+    """Yield the present state of the unit or of the containers, as the lines that would have announced it."""
+    if unit.get("ExecMainCode") == "1" or (unit.get("ExecMainCode") in ("2", "3") and unit.get("Result") != "success"):
+        code, at = "exited" if unit["ExecMainCode"] == "1" else "killed", _time(unit.get("ExecMainExitTimestamp", ""))
+        yield at + 0.999, "state", f"Main process exited, code={code}, status={unit.get('ExecMainStatus')}"
+        yield at + 0.999, "state", f"Failed with result '{unit.get('Result')}'"
+    for words in (line.split() for line in lines if line.startswith("state ")):
+        state = {key.lower(): value for key, _, value in (word.partition(":") for word in reversed(words))}
+        began, ended = _time(state.get("startedat", "")), _time(state.get("finishedat", ""))
+        if began > 0:
+            yield began, "engine", "start"
+        if ended > max(began, 0):
+            if state.get("oomkilled") == "true" or state.get("reason") == "OOMKilled":
+                yield ended, "engine", "oom"
+            yield ended, "engine", f"die exitCode={state.get('exitcode', 0)}"
+
+
+def _split(events: list[tuple[float, str, str]]) -> list[_Run]:
+    """Return the runs. systemd may report an end before etcd's last lines, and an engine a start after its first ones."""
+    runs = [_Run()]
+    for at, source, text in events:
+        if source not in ("systemd[1]", "engine", "state"):
+            runs[-1].lines += [text] * (source != "kernel")
+            continue
+        run, is_ready, is_refused = runs[-1], text.startswith("Started "), bool(_NOT_EXECUTED.search(text))
+        if (
+            is_refused
+            or text.startswith(("Starting ", "start"))
+            or (is_ready and (run.is_ready or run.end or not run.began))
+        ):
+            early = run.lines if source == "engine" and not run.began else []
+            runs.append(_Run(at, Ending(at) if is_refused else None, lines=[*early, *[text] * is_refused]))
+        runs[-1].is_ready |= is_ready
+        runs[-1].note(at, source, text)
+        if text.startswith("die "):
+            runs.append(_Run())
+    return [run for run in runs if run.began or run.end]
+
+
+def _find_denied(errors: tuple[str, ...], lines: list[str]) -> dict[str, tuple[float, str, bool]]:
+    """Return the paths that the errors name and their parents: when each changed, its owner and mode, and if to show it.
+
+    Paths are matched by their last part, because a container has others than its host.
+    """
+    named = [path for one in errors if "permission denied" in one.lower() for path in re.findall(r"/[^\s:\",]+", one)]
+    known = {found[4]: found for line in lines if (found := re.match(r"path ([\d.]+) (\S+) ([0-7]+) (.+)", line))}
+    targets: list[str] = []
+    for parts in (path.split("/")[:0:-1] for path in named):  # etcd may have failed to create the file
+        matches = ([one for one in known if posixpath.basename(one) == part] for part in parts)
+        found_paths = next(filter(None, matches), [])
+        targets += [one for one in found_paths if one.endswith("/".join(parts[::-1]))] or found_paths[-1:]
+    return {
+        path: (float(one[1]), f"owner {one[2]}, mode {one[3]}", path in targets or not int(one[3], 8) & 1)
+        for path, one in known.items()
+        if any(f"{target}/".startswith(f"{path}/") for target in targets)
+    }
