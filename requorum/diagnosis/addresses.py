@@ -121,7 +121,9 @@ def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[
 def _other_urls(facts: HostFacts, address: str, network: _Network) -> Move | None:
     """Return the move of a member whose host has lost no address, but whose settings differ from the member list."""
     conf, own, advertised = facts.conf, _own_entry(facts), _hosts(facts.conf.peer_urls)
-    if own is None or not advertised or set(own.peer_urls) == set(conf.peer_urls) or missing_listen_addresses(facts):
+    if own is None or not own.peer_urls:  # Only Raft knows the member, as when the database is from another cluster.
+        return None
+    if not advertised or set(own.peer_urls) == set(conf.peer_urls) or missing_listen_addresses(facts):
         return None
     here = {host for host in (*_hosts(own.peer_urls), *advertised) if network.has(host) or host == address.lower()}
     here = here - {*THIS_MACHINE, "0.0.0.0", "::"} | (set(_hosts(own.peer_urls)) & set(advertised))

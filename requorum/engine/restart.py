@@ -81,7 +81,7 @@ class Starter:
     def _probe(self) -> list[HostFacts]:
         cluster, found = self._cluster, self._cluster.diagnosis
         names = [f.name for f in cluster.reached if f.name in {*found.members, *found.to_start} - {*self._without}]
-        hosts = [cluster.member(name).read_facts("process", "api", "mark", "conf") for name in names]
+        hosts = [cluster.member(name).read_facts("process", "api", "mark", "conf", "certificates") for name in names]
         return list(probe_members(cluster.run.remotes, hosts).values())
 
     def _explain_timeout(self, executor: Executor) -> list[Problem]:

@@ -64,8 +64,9 @@ mkdir {data} && chown etcd: {data} && chmod 700 {data}
 echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-reload"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml") if declared else None
-    says = [f"No file system is mounted at {data}, although one is configured", f"mount {data}"]
-    refused(lab3, "lost" if declared else "unproven", says, inventory=inventory)
+    says = [f"No file system is mounted at {data}, although one is configured", f"mount {data}", "[data-inaccessible]"]
+    done = refused(lab3, "lost" if declared else "unproven", says, inventory=inventory)
+    assert "--lost etcd" not in done.flat
 
 
 @pytest.mark.parametrize(

@@ -104,7 +104,7 @@ def find_misplaced_data(
             if keep:  # All hosts share this remedy, so that it is printed once.
                 remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
             abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
-            decision = keep or Decisions(lost=(facts.name,))
+            decision = keep or Decisions(lost=() if _may_have_whole_data(facts, revision) else (facts.name,))
             problems.append(Problem("misplaced-data", facts.name, summary, lines(remedy, abandon), decision))
     return problems
 
@@ -159,6 +159,13 @@ def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
     return is_empty_host(facts) and (
         bool(machine.nearby_data) or facts.db_only_revision > revision or machine.nearby_search_timed_out
     )
+
+
+def _may_have_whole_data(facts: HostFacts, revision: int) -> bool:
+    """Return whether a corrected setting or another search may find the member's data, so that nothing need be lost."""
+    if facts.machine.nearby_data:
+        return f"{facts.conf.data_dir}/member/wal" in facts.machine.nearby_data
+    return facts.db_only_revision <= revision
 
 
 def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, str]:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from requorum import invocation
 from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.links import check_links
 from requorum.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
 from requorum.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
 from requorum.diagnosis.wording import command, lines, rerun_with
@@ -14,7 +15,6 @@ from requorum.etcd.config.editable import checksums
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.activity import State
 from requorum.facts.marker import RepairWork
-from requorum.facts.network.peers import format_table
 from requorum.facts.state.service_log import has_outside_cause
 from requorum.problems import Problem
 
@@ -57,7 +57,7 @@ def has_failed_start(facts: HostFacts, hosts: Sequence[HostFacts]) -> bool:
 
 def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> list[Problem]:
     """Return what the probes have found to keep `members` from serving. `hosts` includes their peers."""
-    problems, names = [], {facts.name for facts in members}
+    problems = []
     for name, seen in ((facts.name, facts.activity) for facts in members if facts.activity):
         if seen.state is State.BUSY:
             summary = "etcd does not serve yet. It is loading its data, defragmenting or receiving a snapshot."
@@ -68,14 +68,7 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
             )
             remedy = "Make that disk respond, then rerun. If it is dead, power the host off and name it with `--lost`."
             problems.append(Problem("disk-not-responding", name, summary, remedy))
-    answers = {f.name: f.api.is_healthy or bool(f.activity and f.activity.state is State.WAITING) for f in hosts}
-    links = [link for facts in hosts for link in facts.links if link.target in answers]
-    working = {(x.source, x.target) for x in links if not x.is_blocked(expects_answer=answers[x.target])}
-    if any(names & {x.source, x.target} and (x.source, x.target) not in working for x in links):
-        summary = lines("Some members cannot reach each other's peer URLs:", format_table(links))
-        remedy = "Correct the firewall, route, name or certificate behind each failure, then rerun. The data is intact."
-        problems.append(Problem("peer-port-blocked", "", summary, remedy))
-    return problems
+    return problems + check_links({facts.name for facts in members}, hosts)
 
 
 def describe_failure(facts: HostFacts) -> str:

@@ -28,6 +28,7 @@ from requorum.diagnosis.assessment.rejoined import find_rejoined_voters, is_abou
 from requorum.diagnosis.assessment.selection import Selection, select_history
 from requorum.diagnosis.bump import BumpPlan, find_interrupted_swap
 from requorum.diagnosis.endpoints import pending_client_work
+from requorum.diagnosis.hazards.hidden_data import with_hidden_data
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy, with_chosen_copy
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.patroni import PatroniPlan
@@ -53,7 +54,7 @@ from requorum.diagnosis.verdict.members import (
 from requorum.diagnosis.verdict.names import Verdict as Verdict
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.diagnosis.verdict.survivor import choose_survivor
-from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts, shows_signs_of_life
 from requorum.diagnosis.wording import acceptance, lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
@@ -76,6 +77,8 @@ class Diagnosis:
     """The evidence for the verdict, including the headline of each problem. An entry may have several lines."""
     advice: tuple[str, ...] = ()
     """The remedy of each problem, in the order in which to follow them. An entry may have several lines."""
+    meaning: str = ""
+    """What the verdict means, if the usual sentence would not be true."""
     survivor: str = ""
     """The host whose data becomes the cluster or, with quorum, the host through which the cluster is managed."""
     possible_loss: Loss = field(default_factory=Loss)
@@ -244,10 +247,21 @@ def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
     selection = select_history(hosts.inventory, hosts.reached, hosts.means)
     discarded = assess_discarded(selection)
     if selection.problems:
-        return replace(_unproven(selection.describe(), selection.problems), assessments=tuple(discarded))
+        found = replace(_unproven(selection.describe(), selection.problems), assessments=tuple(discarded))
+        return _with_root_cause(found, hosts)
     found = _diagnose_kept(classify(hosts.inventory, as_fenced(hosts.survey, selection), hosts.means, discarded))
     found = found.refused(rules.check_stoppable(hosts, found.members if found.down else (), found.others))
-    return _add_other_histories(found, hosts, selection) if discarded else found
+    return _with_root_cause(_add_other_histories(found, hosts, selection) if discarded else found, hosts)
+
+
+def _with_root_cause(found: Diagnosis, hosts: Hosts) -> Diagnosis:
+    """Return a refusal without the findings that only follow from hidden data. Any other diagnosis stays as it is."""
+    problems = tuple(with_hidden_data(found.problems, hosts.reached, hosts.inventory))
+    if found.may_continue or problems == found.problems:
+        return found
+    headlines = {problem.headline for problem in found.problems}
+    proof = tuple(line for line in found.proof if line not in headlines)
+    return replace(found, proof=proof, problems=(), advice=()).refused(problems)
 
 
 def _add_other_histories(found: Diagnosis, hosts: Hosts, selection: Selection) -> Diagnosis:
@@ -276,7 +290,9 @@ def _diagnose_kept(hosts: Hosts) -> Diagnosis:
         forced = _diagnose(classify(hosts.inventory, survey, hosts.means, (*discarded, *rejoined.assess())))
         if forced.acts or not rejoined.survivor.api.is_healthy:
             proof = (rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM))
-            return replace(forced, proof=proof, settling=rejoined.is_electing)
+            meaning = "Quorum was lost, and has returned only through a member that lost its data."
+            meaning = meaning if forced.verdict is Verdict.LOST else ""
+            return replace(forced, proof=proof, meaning=meaning, settling=rejoined.is_electing)
     return replace(found, possible_loss=found.possible_loss and Loss(rejoined.loss_without_bump))
 
 
@@ -308,8 +324,10 @@ def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
     is_resuming = quorum.has_marker and not roles.removals and not problems
     if failed_voters and not is_resuming:
         down = [one for one in failed_voters if one.facts is None or not one.facts.api.is_healthy]
-        failures = (f"Member {v.member.name} on {v.host or 'an unknown host'} does not respond." for v in down)
-        return replace(roles, verdict=Verdict.DEGRADED, proof=(*proof, *failures)).refused(problems)
+        unseen = [one for one in down if shows_signs_of_life(one.host, one.member, hosts.survey)]
+        proof += tuple(evidence.describe_failed_voter(one, is_unseen=one in unseen) for one in down)
+        meaning = "The cluster has quorum, but a member could not be inspected." if unseen == failed_voters else ""
+        return replace(roles, verdict=Verdict.DEGRADED, proof=proof, meaning=meaning).refused(problems)
     if any(not member.is_learner for member in roles.unstarted):
         return replace(roles, verdict=Verdict.DEGRADED).refused(problems)
     if pending := _pending_work(quorum, is_complete=not roles.missing):

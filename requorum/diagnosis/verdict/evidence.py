@@ -29,6 +29,12 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
     return tuple(found)
 
 
+def describe_failed_voter(voter: ClassifiedMember, *, is_unseen: bool) -> str:
+    """Describe a voter that is not known to be healthy. `is_unseen`: its host is up, but could not be surveyed."""
+    state = "could not be queried, and may be healthy" if is_unseen else "does not respond"
+    return f"Member {voter.member.name} on {voter.host or 'an unknown host'} {state}."
+
+
 def describe_outage(outage: Outage) -> tuple[str, ...]:
     names = member_names(voter.member for voter in outage.voters)
     return (
@@ -63,7 +69,7 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
         return f"{subject}: A forced start began but elected no leader. It can only be forced again."
     data = "Its data is intact." if voter.state is MemberState.INTACT else as_sentence(describe_unusable_data(facts))
     line = f"{subject}: {data} {facts.unit.state_sentence}"
-    return Routine(line) if voter.state is MemberState.INTACT else line
+    return Routine(line) if voter.state is MemberState.INTACT or facts.machine.data_hidden else line
 
 
 def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:

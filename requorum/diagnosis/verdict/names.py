@@ -11,7 +11,7 @@ class Verdict(str, Enum):
     HEALTHY = "healthy"
     """The cluster has quorum, and nothing is pending."""
     DEGRADED = "degraded"
-    """The cluster has quorum, but a voting member has failed."""
+    """The cluster has quorum, but a voting member has failed or could not be inspected."""
     RESTARTABLE = "restartable"
     """The cluster accepts no writes, but needs no recovery: members must be started, or space must be freed."""
     UNFINISHED = "unfinished"

@@ -312,20 +312,7 @@ def database_still_written(hosts: Hosts) -> list[Problem]:
 
     Without quorum etcd has nothing to write. So a quorum may exist and serve clients that were already connected.
     """
-    return [
-        Problem(
-            "writing-but-not-responding",
-            facts.name,
-            "etcd keeps writing to its database, so a quorum may exist. "
-            f"But a linearizable read fails ({facts.api.error or 'no response'}).",
-            lines(
-                "Stop nothing and force nothing.",
-                f"Find out why etcdctl gets no response: check certificates, firewall and load. Fix that. {RERUN}",
-            ),
-        )
-        for facts in hosts.current
-        if facts.data is not None and facts.data.busy
-    ]
+    return [_writing_problem(facts) for facts in hosts.current if facts.data is not None and facts.data.busy]
 
 
 def other_recovery_unfinished(hosts: Hosts) -> list[Problem]:
@@ -524,7 +511,22 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     return [Problem("alarm-corrupt", "", summary, remedy, keep)]
 
 
+def _writing_problem(facts: HostFacts) -> Problem:
+    return Problem(
+        "writing-but-not-responding",
+        facts.name,
+        "etcd keeps writing to its database, so it may be serving in a quorum. "
+        f"But a linearizable read fails ({facts.api.error or 'no response'}).",
+        lines(
+            "Stop nothing and force nothing.",
+            f"Find out why etcdctl gets no response: check certificates, firewall and load. Fix that. {RERUN}",
+        ),
+    )
+
+
 def _damaged_data_problem(facts: HostFacts) -> Problem:
+    if facts.data is not None and facts.data.busy:  # It only looks damaged.
+        return _writing_problem(facts)
     return Problem(
         "data-damaged",
         facts.name,

@@ -28,7 +28,7 @@ _BUSY_TICKS, _BUSY_BYTES = 30, 1 << 18
 _SAMPLE = r"""
 sample() {  # prints a `_Sample`, and sets `waiting` to the threads that are in uninterruptible sleep
   local stat task
-  read -r stat < /proc/$pid/stat || exit 0
+  read -r stat < /proc/$pid/stat || { echo exited=yes; exit 0; }
   read -ra stat <<< "${stat##*) }"
   waiting=
   for task in $(grep -l '^State:.D' /proc/$pid/task/*/status); do  # The freezer of cgroup v1 shows as D too.
@@ -73,6 +73,8 @@ class Activity:
     """The device and mount point of its data and WAL."""
     errors: tuple[str, ...] = ()
     """The last distinct errors in its service log."""
+    has_exited: bool = False
+    """The process ended before or while it was observed."""
 
 
 class _Sample(NamedTuple):
@@ -109,9 +111,9 @@ def parse(output: str, process: Process) -> Activity:
     """Return the activity in the output of `command`. Incomplete output never shows a process as hung."""
     pairs = [line.partition("=")[::2] for line in output.splitlines()]
     rows = [text.split() for key, text in pairs if key == "sample" and re.fullmatch(r"\d+( \d+){4,}", text)]
-    if len(rows) < 2:
-        return Activity(process)
     values, state = dict(pairs), State.WAITING
+    if len(rows) < 2 or "exited" in values:
+        return Activity(process, has_exited="exited" in values)
     change = _Sample(*(int(last) - int(first) for first, last in zip(rows[0][:5], rows[-1][:5], strict=True)))
     is_working = change.major_faults or change.ticks > _BUSY_TICKS or change.io_bytes > _BUSY_BYTES
     if change.snap_bytes or (is_working and values.get("answer") == "SILENT"):

@@ -373,14 +373,15 @@ class Machine:
     @property
     def data_hidden(self) -> str:
         """Why the member's data may exist but cannot be seen; empty if it is visible or gone."""
-        if self.out_of_reach or not self.dangling_link:
-            return self.out_of_reach
-        return f"A symlink points to a path without the member's data ({self.dangling_link}). A disk may not be mounted there"
+        return str(self.hiding or "")
 
     @property
-    def out_of_reach(self) -> str:
-        """`inaccessible` as one line of text; empty if the data directory is accessible."""
-        return self.data_error if not (self.unmounted or self.bound) else str(self.inaccessible)
+    def hiding(self) -> Inaccessible | None:
+        """`data_hidden` with its remedy. A symlink without a target hides data, but does not prevent a join."""
+        if self.inaccessible or not self.dangling_link:
+            return self.inaccessible
+        summary = f"A symlink points to a path without the member's data ({self.dangling_link})."
+        return Inaccessible(summary, "If its disk is not mounted, mount it")
 
     @property
     def inaccessible(self) -> Inaccessible | None:

@@ -100,12 +100,6 @@ class Link:
     outcome: Outcome
     reason: str = ""
 
-    def is_blocked(self, *, expects_answer: bool) -> bool:
-        """Return whether the fault is between the hosts. A stopped or hung etcd explains a missing answer."""
-        if self.outcome in (Outcome.UNRESOLVED, Outcome.UNREACHABLE):
-            return True
-        return expects_answer and self.outcome not in (Outcome.ANSWERED, Outcome.CONNECTED)
-
 
 def can_probe(url: str) -> bool:
     return url.startswith("http") and is_url(url) and bool(urlsplit(url).port)

@@ -100,9 +100,8 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
     postponed = [flatten(problem.headline) for problem in shown_later]
     evidence = [line for line in diagnosis.proof if not any(flatten(line) in headline for headline in postponed)]
     procedures = Procedures(run).all
-    meaning = next(filter(None, (one.explain_verdict() for one in procedures)), _MEANINGS[diagnosis.verdict])
-    if diagnosis.rejoined and diagnosis.verdict is Verdict.LOST:
-        meaning = "Quorum was lost, and has returned only through a member that lost its data."
+    meanings = (diagnosis.meaning, *(one.explain_verdict() for one in procedures))
+    meaning = next(filter(None, meanings), _MEANINGS[diagnosis.verdict])
     if is_brief:
         heading = labelled("verdict", f"{diagnosis.verdict.value} (cluster {run.inventory.cluster}). {meaning}")
         items = [(label, flowed("\n".join(texts))) for one in procedures for label, *texts in one.inputs()]

@@ -190,7 +190,9 @@ def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], 
         command(invocation.command("abort" if is_begun else "recovery", restore="")),
         f"To give it up, {rerun_with(accept)}. The data is then moved aside.",
     )
-    return refusal(Problem("restore-would-lose-data", "", summary, remedy, accept), proof=roles.proof)
+    is_hidden = any(facts.machine.data_hidden and found[facts.name] for facts in holders)  # That data may be intact.
+    problem = Problem("restore-would-lose-data", "", summary, remedy, Decisions() if is_hidden else accept)
+    return refusal(problem, proof=roles.proof)
 
 
 def _usual_loss(snapshot: Snapshot) -> str:

@@ -94,7 +94,7 @@ def test_the_decisions_after_putting_a_copy_back_are_known_beforehand():
 def test_an_unmounted_disk_is_not_given_up_with_another_history():
     machine = replace(stopped(2).machine, unmounted=("/var/lib/etcd",))
     hidden = replace(stopped(2, unreadable(machine.data_hidden)), machine=machine)
-    assert ("data-damaged", name(2)) in codes(decided(survey(stopped(0), alone(1), hidden), keeping(0)))
+    assert ("data-inaccessible", name(2)) in codes(decided(survey(stopped(0), alone(1), hidden), keeping(0)))
 
 
 @pytest.mark.parametrize("second", [emptied(1), stopped(1)])

@@ -246,4 +246,4 @@ def test_both_flags_do_not_give_up_an_unmounted_disk(others: tuple[HostFacts, ..
     host = replace(host, machine=hidden, data=unreadable(hidden.data_hidden))
     found = repaired(with_decisions(inventory(), keeping(0)), *others, host)
     assert (found.may_continue, found.replaced) == (False, ())
-    assert any(hidden.data_hidden in problem.summary for problem in found.problems)
+    assert codes(found)[0] == "data-inaccessible"

@@ -156,13 +156,14 @@ def test_a_serving_cluster_is_replaced_only_if_nothing_was_written_to_it() -> No
         (replace(emptied(0), nearby_data=(NearbyData("/mnt/member", data(0)),)), "/mnt/member is at revision 50"),
         (
             replace(stopped(0, unreadable("not mounted")), machine=machine(0, dangling_link="/mnt")),
-            "may not be mounted",
+            "If its disk is not mounted, mount it",
         ),
     ],
 )
 def test_newer_data_needs_accept_loss(host: HostFacts, text: str) -> None:
     found = verdict(host, emptied(1), emptied(2))
     assert (found.acts, codes(found)) == (False, ["restore-would-lose-data"])
+    assert found.problems[0].decisions.accept_loss is not bool(host.machine.data_hidden)
     assert text in found.problems[0].summary
     accepted = verdict(host, emptied(1), emptied(2), given=ACCEPTING)
     assert (accepted.verdict, accepted.acts) == (Verdict.RESTORE, True)

@@ -1,0 +1,40 @@
+"""Data that may be intact but cannot be seen, for example because its disk is not mounted.
+
+Invariant: while such a host is not declared lost, no refusal asks for a decision that depends on its data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.diagnosis.wording import lines
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+
+
+def with_hidden_data(problems: Sequence[Problem], reached: Sequence[HostFacts], inventory: Inventory) -> list[Problem]:
+    """Return the problems of a refusal with hidden data as the first cause, and without what follows from it."""
+    causes = [one for facts in reached if not inventory.host(facts.name).lost for one in _check_visible(facts)]
+    hidden = {cause.host for cause in causes}
+
+    def follows(problem: Problem) -> bool:
+        others_lost = Decisions(lost=tuple(name for name in problem.decisions.lost if name not in hidden))
+        return problem.code == "no-usable-data" or problem.decisions != others_lost
+
+    return [*causes, *(problem for problem in problems if not (causes and follows(problem)))]
+
+
+def _check_visible(facts: HostFacts) -> list[Problem]:
+    cause = facts.machine.hiding
+    if cause is None or process_with_detached_files(facts) or (facts.api.is_healthy and not facts.machine.unmounted):
+        return []
+    is_on_empty_directory = facts.machine.unmounted and (facts.processes or facts.unit.is_running)
+    remedy = lines(
+        "Stop etcd there first, because it would keep using the directory below." if is_on_empty_directory else "",
+        cause.remedy,
+        "Only if the disk is lost for good, name the host with `--lost`. Writes that only it has are then lost.",
+    )
+    return [Problem("data-inaccessible", facts.name, cause.summary, remedy)]
