@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.histories import has_history
 from requorum.diagnosis.assessment.means import REPLACE
@@ -44,7 +43,6 @@ from requorum.diagnosis.verdict.unreachable import (
 from requorum.diagnosis.wording import (
     RERUN,
     as_sentence,
-    command,
     lines,
     member_names,
     names_of,
@@ -364,8 +362,7 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
         *(f"{facts.name}: {as_sentence(describe_unusable_data(facts))}" for facts in current),
     )
     remedy = lines(
-        "Bring up a host that has data, or restore the cluster from a snapshot:",
-        command(invocation.command("recovery", restore="SNAPSHOT")),
+        "Bring up a host that has data, or restore the cluster from a snapshot with `--restore SNAPSHOT`.",
         "SNAPSHOT is a local file, HOST:PATH, or the directory of a backup.",
     )
     if any(facts.data is not None and facts.data.unwritten for facts in current):

@@ -115,11 +115,13 @@ def _warn_of_later_file(best: FoundSnapshot, history: Sequence[FoundSnapshot]) -
     )
 
 
-def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str]) -> str:
-    """Return the list of snapshots, and the command that restores the best one."""
+def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str], *, recommends: bool = True) -> str:
+    """Return the list of snapshots and, with `recommends`, the command that restores the best one."""
     if not found:
         return f"No snapshot was found in {', '.join(searched)}."
     text, best = list_snapshots(found)
+    if not recommends:
+        return text
     if best is None:
         latest = min(found, key=lambda one: one.age)
         return lines(

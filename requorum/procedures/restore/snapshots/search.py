@@ -68,7 +68,9 @@ def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Itera
     stored, failure = search_bucket(inventory)
     if isinstance(inventory.backup.to, S3Url) and not failure:
         searched.append(str(inventory.backup.to))
-    listed = describe_found([*search_backups(inventory, remotes, runs), *stored], searched)
+    # A salvage has compared the snapshots with the members' files, so its command is the better one.
+    has_command = any("\n  " in problem.remedy for problem in diagnosis.problems if not problem.host)
+    listed = describe_found([*search_backups(inventory, remotes, runs), *stored], searched, recommends=not has_command)
     return with_remedy(diagnosis, old, old.remedy, failure, listed)
 
 

@@ -18,6 +18,7 @@ from requorum.backups.stores.directory import DirectoryStore
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load
+from requorum.problems import Problem
 from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.restore.snapshots.search import suggest_snapshots
 from tests.unit import builders
@@ -149,6 +150,15 @@ def suggested(tmp_path: Path, remote: FakeRemote, found: Diagnosis | None = None
     given = inventory(directory=PurePosixPath(tmp_path / "host"), to=tmp_path / "to")
     found = found or diagnose(given, survey(emptied(0), emptied(1), emptied(2)))
     return suggest_snapshots(found, given, [remote], tmp_path / "runs")
+
+
+@pytest.mark.parametrize("offer", ["", "To restore x.db alone, run:\n  requorum recover --restore x.db"])
+def test_the_refusal_has_one_restore_command(tmp_path: Path, offer: str) -> None:
+    write(tmp_path / "host/nightly.db", Sample("3.4.23").snapshot(), 2)
+    found = diagnose(inventory(), survey(emptied(0), emptied(1), emptied(2)))
+    found = suggested(tmp_path, FakeRemote(), found.refused([Problem("wal-gap", "", "A gap.", offer)], first=True))
+    [command] = [line for text in found.advice for line in text.splitlines() if re.match(r"  .*--restore", line)]
+    assert command.endswith("x.db" if offer else "nightly.db")
 
 
 def test_the_refusal_lists_snapshots_and_restores_the_newest_with_a_checksum(tmp_path: Path) -> None:
