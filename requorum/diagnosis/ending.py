@@ -102,7 +102,8 @@ def _find_denials(facts: HostFacts, end: Ending) -> Iterator[Cause]:
         user = facts.advisor.owner(facts)
         summary = f"{f'The user {user}' if user else 'It'} was denied access to {' and '.join(end.denied[::-1])}."
         yield Cause("access", summary, "Give etcd's user access with chown or chmod. If it has access, check SELinux.")
-    for mount in end.read_only:
+    is_data_affected = not {facts.conf.data_dir, facts.conf.wal_dir}.isdisjoint(facts.machine.unwritable)
+    for mount in facts.machine.read_only if is_data_affected else ():
         remedy = (
             f"Check `dmesg` for errors of that disk. If it is sound, run:\n  mount -o remount,rw {shlex.quote(mount)}"
         )

@@ -255,7 +255,8 @@ def _check_access(facts: HostFacts) -> list[Problem]:
             Problem(
                 "path-not-writable",
                 facts.name,
-                f"Cannot write to {', '.join(machine.unwritable)}.",
+                f"Cannot write to {', '.join(machine.unwritable)}."
+                + "".join(f" The file system at {mount} is read-only." for mount in machine.read_only),
                 "Mount it read-write, or make it a directory that root owns. If it is immutable, this shows an i:\n"
                 f"  lsattr -d {shlex.join(machine.unwritable)}\n"
                 f"To clear that attribute:\n  chattr -i {shlex.join(machine.unwritable)}",

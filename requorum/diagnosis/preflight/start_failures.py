@@ -108,6 +108,7 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
     if not path or runs_as_root:
         return []
     user = facts.unit.user
+    path += f" ({facts.machine.wrong_access})" if facts.machine.wrong_access else ""
     summary = (
         f"{path} is not owned, readable and writable by {user}."
         if loaded

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from requorum.diagnosis.assessment.hosts import Standing
+from requorum.diagnosis.ending import describe_state
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data
 from requorum.diagnosis.restores import find_superseded
@@ -55,7 +56,7 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
     if voter.member in outage.unstarted:
         subject += " (added, no start recorded)"
     if facts and (found := outage.hosts.assessments[facts.name]).standing in (Standing.APART, Standing.REJOINED):
-        return f"{subject}: {found.reason} {facts.unit.state_sentence}"
+        return f"{subject}: {found.reason} {describe_state(facts)}"
     if voter.state is MemberState.LOST:
         return f"{subject}: The host is {'unreachable' if voter.host else 'not in the inventory'} and declared lost."
     if facts is None:
@@ -64,11 +65,11 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
             return f"{subject}: {where} The member is running, so it cannot count as lost: {listeners}"
         return f"{subject}: {where} The member may be running."
     if voter.state is MemberState.REPLACED:
-        return f"{subject}: It cannot return with its data. {facts.unit.state_sentence}"
+        return f"{subject}: It cannot return with its data. {describe_state(facts)}"
     if voter.state is MemberState.HALF_FORCED:
         return f"{subject}: A forced start began but elected no leader. It can only be forced again."
     data = "Its data is intact." if voter.state is MemberState.INTACT else as_sentence(describe_unusable_data(facts))
-    line = f"{subject}: {data} {facts.unit.state_sentence}"
+    line = f"{subject}: {data} {describe_state(facts)}"
     return Routine(line) if voter.state is MemberState.INTACT or facts.machine.data_hidden else line
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
@@ -196,7 +197,9 @@ foreign() {
 }
 whose="! -user ${user:-root} -o"; [[ $shown == *$'\n'LoadState=loaded* ]] || whose=
 at=$(foreign "$data" -maxdepth 0)
-echo "data_foreign=${at:-$(foreign "$data/member" "$data/member/snap" "$wal")}"
+at=${at:-$(foreign "$data/member" "$data/member/snap" "$wal")}
+echo "data_foreign=$at"
+[ -z "$at" ] || stat -Lc 'data_access=owner %U:%G, mode %a' "$at"
 free backup_free "$backup"
 case $source in
   localhost:*|127.*) ;;  # local to each host
@@ -242,6 +245,7 @@ for place in "${config_places[@]}" $of_pods /etc/systemd/system /run /var/lib "$
   [[ $place != "$data/member/wal" || $led_away != "$place -> "* ]] || continue
   # Check subdirectories too, as `member` may be a symlink, but do not list them if the data directory is listed.
   writable "$place" || [[ -n $data && $place == "$data"/* && //$unwritable == *"//$data//"* ]] || unwritable+=$place//
+  [ -w "$near" ] || findmnt -nro OPTIONS,TARGET -T "$near" 2>/dev/null | tail -n 1 | sed -nE 's/^ro(,[^ ]*)? /read_only=/p'
 done
 # Not even root can replace an immutable file. On a joining host, that would only show after its member was added.
 for file in "${config_files[@]}"; do
@@ -307,6 +311,8 @@ class Machine:
     backup_free: int
     unwritable: tuple[str, ...] = ()
     """The paths that a recovery must write to but cannot: read-only, not a directory, or immutable."""
+    read_only: tuple[str, ...] = ()
+    """The read-only mount points that those paths are on."""
     missing: tuple[str, ...] = ()
     """The programs of `requirements.PACKAGE_OF` that are not installed."""
     saved_segment: str = ""
@@ -319,6 +325,8 @@ class Machine:
     """Why the data directory cannot be listed, although it may exist."""
     wrong_owner: str = ""
     """A path in the data directory that etcd's user does not own, or cannot read and write; else empty."""
+    wrong_access: str = ""
+    """The owner and mode of that path."""
     backup_inside: str = ""
     """The etcd directory that contains the backup directory, after resolving links; else empty."""
     backup_remote: str = ""
@@ -446,6 +454,8 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             data_error=values["data_error"],
             unmounted=_split(values["unmounted"], "//"),
             wrong_owner=values["data_foreign"],
+            wrong_access=values.get("data_access", ""),
+            read_only=tuple(dict.fromkeys(re.findall(r"(?m)^read_only=(.+)", output))),
             backup_inside=values.get("backup_inside", ""),
             backup_remote=values.get("backup_remote", ""),
             partial_copies=_split(values.get("half_copies", ""), "//"),

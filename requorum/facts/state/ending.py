@@ -39,11 +39,12 @@ find_runtime
 state() {{  # reduces the JSON description of a container to one line without its settings
   grep -oiE '"(StartedAt|FinishedAt|ExitCode|OOMKilled|Reason|Memory)": *"?[^",}}]*' | tr -d '" ' | xargs -r echo state
 }}
+export TZ=UTC
 shown= log=
 if has_own_unit; then
   # systemd 219 has neither the last two properties, nor times with fractions of a second.
-  shown=$(TZ=UTC systemctl show "$unit" -p {_PROPERTIES},MemoryMax,LimitNOFILESoft) ||
-    shown=$(TZ=UTC systemctl show "$unit" -p {_PROPERTIES})
+  shown=$(systemctl show "$unit" -p {_PROPERTIES},MemoryMax,LimitNOFILESoft) ||
+    shown=$(systemctl show "$unit" -p {_PROPERTIES})
   grep -E '^(ExecMain|Result|Need|Memory|Timeout|Limit)' <<< "$shown"
   log=$(timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all -o short-iso-precise)
   [ -z "$etcd_container" ] || {{ if [[ $shown == *podman* ]]; then timeout -k 1 5 podman container inspect "$etcd_container"
@@ -70,9 +71,6 @@ fi 2>/dev/null
   for at in "${{files[@]}}" "$etcd_data_dir"/member/snap/db "$etcd_wal_dir"/*.wal; do
     while [[ $at == /?* ]]; do printf '%s\0' "$at"; at=${{at%/*}}; done
   done | sort -zu | timeout 3 xargs -0 stat -Lc 'path %.6Z %U:%G %a %n'
-  for at in "$etcd_data_dir" "$etcd_wal_dir"; do
-    timeout 1 findmnt -nro OPTIONS,TARGET -T "$at" | tail -n 1 | sed -nE 's/^ro(,[^ ]*)? /read-only /p'
-  done
 }} 2>/dev/null
 ! etcd_lives || echo lives=yes
 echo "now=$(date +%s)"
@@ -116,8 +114,6 @@ class Ending:
     open_files: int = 0
     denied: tuple[str, ...] = ()
     """The paths to which etcd was denied access, each with its owner and mode."""
-    read_only: tuple[str, ...] = ()
-    """The mount points of the data and the WAL that are read-only now."""
 
 
 @dataclass(slots=True)
@@ -206,7 +202,6 @@ def parse(output: str) -> Ending | None:
         start_timeout=values.get("TimeoutStartUSec", ""),
         open_files=int(open_files) if open_files.isdecimal() else 0,
         denied=tuple(f"{path} ({access})" for path, (_, access, is_shown) in denied.items() if is_shown),
-        read_only=tuple(dict.fromkeys(re.findall(r"(?m)^read-only (.+)", output))),
     )
 
 

@@ -15,6 +15,7 @@ from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.backups.format import sha256_of
 from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
+from requorum.diagnosis.ending import describe_ending
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE
@@ -249,10 +250,13 @@ def journal_failure(error: JournalError, context: StepContext) -> Failure:
 
 
 def _with_logged_errors(failure: Failure, run: Run) -> Failure:
-    """Add the errors in the host's service log, if the failure's advice has the command that shows that log."""
+    """Add how etcd has ended during this run, or else its last errors, if the failure's advice shows its service log."""
     facts, errors = run.reached.get(failure.host), list[str]()
     if facts is not None and facts.advisor.log_command(facts) in failure.advice:
         with suppress(RemoteError, JournalError):  # The failure itself matters more.
+            ended = replace(facts, ending=run.surveyor.ending(facts))
+            if ended.ending and ended.ending.at > facts.machine.clock:
+                return replace(failure, details=(*failure.details, describe_ending(ended)))
             log = run.remotes[facts.name].run(activity.ERRORS_COMMAND, seconds=15).stdout
             errors = [one for one in activity.parse_errors(recorded_errors(log)) if one not in failure.found]
     quoted = "\n  ".join(

@@ -15,6 +15,7 @@ from requorum.api import becomes_true, precondition, require, wait_for, wait_unt
 from requorum.audit.journal.records import WaitBegan
 from requorum.engine.run import Run
 from requorum.facts.machine.activity import ERRORS_COMMAND
+from requorum.facts.state import ending
 from requorum.plugin.steps import full_disks, waiting
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
@@ -59,12 +60,26 @@ def test_a_failure_quotes_the_log_that_it_refers_to(
     run: Run, monkeypatch: pytest.MonkeyPatch, advice: str, is_quoted: bool
 ) -> None:
     fake_outputs = {ERRORS_COMMAND: SimpleNamespace(stdout='{"level":"warn","msg":"prober failed","error":"no route"}')}
+    fake_outputs[ending.COMMAND] = SimpleNamespace(stdout="")
     monkeypatch.setattr(run.remotes[name(0)], "run", lambda command, seconds: fake_outputs[command])
     run.survey = survey(stopped(0))
     set_current_step(StepContext(run, "test_x", name(0)))
     with pytest.raises(StepFailedError) as failed, precondition("it is ready", otherwise=advice):
         require([NO_SPACE])
     assert ("prober failed: no route" in failed.value.failure.found) is is_quoted
+
+
+@pytest.mark.parametrize(("later", "is_shown"), [(5, True), (-5, False)])
+def test_a_failure_says_how_etcd_has_ended_since_the_survey(run, monkeypatch, later, is_shown) -> None:
+    facts = stopped(0)
+    found = ending.Ending(facts.machine.clock + later, signal="KILL", memory_limit=2**26)
+    monkeypatch.setattr(type(run.surveyor), "ending", lambda *_: found)
+    monkeypatch.setattr(run.remotes[name(0)], "run", lambda command, seconds: SimpleNamespace(stdout=""))
+    run.survey = survey(facts)
+    set_current_step(StepContext(run, "test_x", name(0)))
+    with pytest.raises(StepFailedError) as failed, precondition("it is ready", otherwise="journalctl -u etcd"):
+        require([NO_SPACE])
+    assert ("Its memory limit is 64 MiB" in failed.value.failure.found) is is_shown
 
 
 def test_different_remedies_say_which_hosts_they_are_for() -> None:
