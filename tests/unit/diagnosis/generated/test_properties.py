@@ -347,7 +347,7 @@ def test_ordinary_states_need_no_flag(state, option, members, joiners, forces):
 
 def test_a_salvage_leaves_out_the_other_history(monkeypatch):
     left_out, refuse = [], fakes._nothing_to_replay
-    monkeypatch.setattr(fakes, "_nothing_to_replay", lambda *arguments: (left_out.append(arguments[-1]), refuse()))
+    monkeypatch.setattr(fakes, "_nothing_to_replay", lambda *arguments: (left_out.append(arguments[3]), refuse()))
     original, emptied = map(name_of, World(state := "crashing:stopped bootstrapped-alone+writes").hosts)
     assert recover.__wrapped__(state).asked == Decisions(survivor=original, accept_loss=True)
     assert set(left_out) == {(emptied,)}
