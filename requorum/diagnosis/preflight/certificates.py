@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from requorum.diagnosis.preflight.clocks import TOLERANCE_SECONDS, clock_advice
 from requorum.diagnosis.preflight.hosts import MAX_CLOCK_SKEW_SECONDS
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
@@ -29,6 +30,7 @@ from requorum.facts.pki.certificates import (
     replacement_advice,
     trust_mismatch,
     trusted_by,
+    validity_problem,
 )
 from requorum.facts.pki.kubeadm_pki import API_SERVER, CLIENTS
 from requorum.inventory import Inventory
@@ -47,9 +49,6 @@ _FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 
 REPAIR = "certificates"
 """The name of the repair that replaces expired or wrong certificates."""
-
-_MAX_SIGNER_SKEW_SECONDS = 60
-"""How far the signer's clock may be from that of a host that only has to accept the new certificate."""
 
 
 @dataclass(frozen=True)
@@ -216,11 +215,11 @@ def check_order(order: CertificateOrder, reached: Mapping[str, HostFacts]) -> It
     # With a wrong clock, the signer would take its own certificates for expired, and issue some that no peer accepts.
     for other in (reached.values() if order.is_renewal else [host]) if order.authority else ():
         ahead = reached[order.authority].machine.seconds_ahead_of(other.machine)
-        if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other is host else _MAX_SIGNER_SKEW_SECONDS):
+        if abs(ahead) > (MAX_CLOCK_SKEW_SECONDS if other is host else TOLERANCE_SECONDS):
             summary = (
                 f"The clock of {order.authority}, which signs the certificates, differs from its own by {ahead:+.0f} s."
             )
-            yield Problem("ca-clock-skew", other.name, summary, "Synchronize the two clocks.")
+            yield Problem("ca-clock-skew", other.name, summary, clock_advice(reached[order.authority], other))
     for common_name, names in dict.fromkeys(order.subject(kind) for kind in order.kinds if kind in PAIRS):
         if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
             yield Problem(
@@ -357,14 +356,14 @@ def clients_to_issue(host: HostFacts, trusted: list[x509.Certificate], *, reissu
 
     def is_usable(pem: bytes) -> bool:
         chain = certificates_of(pem)
-        return bool(chain and trusted_by(chain, trusted)) and now <= chain[0].not_valid_after_utc
+        return bool(chain and trusted_by(chain, trusted)) and is_valid(chain[0], now)
 
     clients = host.ca.kubeadm.clients if host.ca.kubeadm else ()
     return [kind for kind, pem in clients if not pem or (reissue and not is_usable(pem))]
 
 
 def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
-    """Return a problem for each of a node's client certificates that is missing, or expires within `days`."""
+    """Return a problem for each of a node's client certificates that is missing or invalid, or expires within `days`."""
     pki, now = host.ca.kubeadm, host.machine.time
     if pki is None:
         return []
@@ -375,11 +374,11 @@ def check_client_certificates(host: HostFacts, days: float) -> list[Problem]:
             summary = f"{path} or its key is missing or damaged."
             remedy = f"Move both files aside, and create them again:\nkubeadm init phase certs {name}"
             problems.append(Problem("certificate-unreadable", host.name, summary, remedy))
+        elif not is_valid(chain[0], now):
+            problems.append(validity_problem(host.name, path, chain[0], now, replacement_advice()))
         elif (end := chain[0].not_valid_after_utc) <= now + timedelta(days=days):
-            code, verb = ("certificate-expired", "expired") if end < now else ("certificate-expiring", "expires")
-            summary = f"{path} {verb} on {end:%Y-%m-%d %H:%M} UTC."
-            remedy = replacement_advice() if end < now else f"Renew it:\nkubeadm certs renew {name}"
-            problems.append(Problem(code, host.name, summary, remedy))
+            summary, remedy = f"{path} expires on {end:%Y-%m-%d %H:%M} UTC.", f"Renew it:\nkubeadm certs renew {name}"
+            problems.append(Problem("certificate-expiring", host.name, summary, remedy))
     return problems
 
 

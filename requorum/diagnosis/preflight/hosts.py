@@ -11,6 +11,7 @@ from pathlib import PurePosixPath
 from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
+from requorum.diagnosis.preflight.clocks import clock_advice
 from requorum.diagnosis.preflight.requirements import check_etcdutl, check_programs, check_sandbox, check_user_access
 from requorum.diagnosis.preflight.start_failures import (
     check_not_masked,
@@ -472,7 +473,7 @@ def check_joinable(
         problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
     if abs(skew := joiner.machine.seconds_ahead_of(survivor.machine)) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
-        problems.append(Problem("clock-skew", name, summary, "Synchronize the clocks of both hosts."))
+        problems.append(Problem("clock-skew", name, summary, clock_advice(joiner, survivor)))
     if not joiner.machine.data_exists and (away := joiner.machine.dangling_link):
         summary = f"The data directory {conf.data_dir} does not exist, because a symlink has no target: {away}."
         remedy = "Mount the disk that the symlink leads to, or create its target, owned by etcd's user."

@@ -6,12 +6,13 @@ from collections.abc import Iterable, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
+from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import release_of, shown
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.disk import MIN_FREE_BYTES
 from requorum.facts.network.addresses import listens_at
-from requorum.facts.pki.certificates import is_address
+from requorum.facts.pki.certificates import NOT_YET_VALID, is_address
 from requorum.facts.state.api import Member
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
@@ -118,8 +119,11 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
+    """Return the problems of a host's certificates. If a wrong clock may be why some are not valid yet, name it instead."""
     moved = facts.move.certificates if facts.move else ()
-    return facts.certificates.problems(facts.conf, facts.machine.time, but=moved, host=facts.name)
+    problems = facts.certificates.problems(facts.conf, facts.machine.time, but=moved, host=facts.name)
+    others = [problem for problem in problems if problem.code != NOT_YET_VALID]
+    return [*clock, *others] if others != problems and (clock := check_clock(facts)) else problems
 
 
 def down_reasons(facts: HostFacts) -> list[Problem]:

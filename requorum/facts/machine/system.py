@@ -379,6 +379,11 @@ class Machine:
         return self.clock - other.clock - (self.asked_at - other.asked_at if self.asked_at and other.asked_at else 0)
 
     @property
+    def clock_offset(self) -> float:
+        """How far this host's clock is ahead of the control node's, plus the time that the question took; 0 if unknown."""
+        return self.clock - self.asked_at if self.asked_at else 0.0
+
+    @property
     def data_hidden(self) -> str:
         """Why the member's data may exist but cannot be seen; empty if it is visible or gone."""
         return str(self.hiding or "")

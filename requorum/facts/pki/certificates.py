@@ -33,9 +33,9 @@ RENAME_CA_SETTINGS = (
 
 RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *Renewing expired certificates*"
 """The page and heading that describe how to renew certificates."""
+NOT_YET_VALID = "certificate-not-yet-valid"
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
 _NAME_CLIENT_CERTIFICATE = "Name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
-_CHECK_CLOCK = "Check the host's clock."
 _USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
 
 
@@ -210,7 +210,7 @@ class Certificates:
             summary = f"{cert.path}{f' or {ca.path}' if ca else ''} is not a PEM certificate: {error}"
             return [Problem("certificate-unreadable", host, summary, "Restore the file.")]
         leaf = chain[0]
-        problems = [] if is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now, replacement_advice())]
+        problems = [] if is_valid(leaf, now) else [validity_problem(host, cert.path, leaf, now, replacement_advice())]
         problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now) if ca else []
         if key.pem and key.pem.split() != public_pem(leaf).split():
             summary = f"{key.path} is not the key of {cert.path}."
@@ -299,15 +299,15 @@ def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]
     return Problem("certificate-setting-missing", host, summary, remedy)
 
 
-def _validity_problem(
-    host: str, subject: str, certificate: x509.Certificate, now: datetime, if_expired: str
-) -> Problem:
+def validity_problem(host: str, subject: str, certificate: x509.Certificate, now: datetime, renewal: str) -> Problem:
+    """Return the problem of a certificate that is not valid at the time `now`. `renewal` says how to get a new one."""
     start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     clock = f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
     if now > end:
-        return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", if_expired)
-    summary = f"{subject} is not valid before {start:%Y-%m-%d}. {clock}"
-    return Problem("certificate-not-yet-valid", host, summary, _CHECK_CLOCK)
+        return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", renewal)
+    summary = f"{subject} is not valid before {start:%Y-%m-%d %H:%M} UTC. {clock}"
+    remedy = f"If that time is right, issue a new certificate or wait until {start:%Y-%m-%d %H:%M:%S} UTC.\n{renewal}"
+    return Problem(NOT_YET_VALID, host, summary, remedy)
 
 
 def _check_issuer(
@@ -331,7 +331,7 @@ def _check_issuer(
         return []
     where, cas = (path, chain[1:]) if valid else (ca_path, issuers)
     invalid = next(ca for ca in cas if not is_valid(ca, now))
-    return [_validity_problem(host, f"The CA in {where}", invalid, now, _RENEW)]
+    return [validity_problem(host, f"The CA in {where}", invalid, now, _RENEW)]
 
 
 def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:

@@ -39,6 +39,7 @@ class CertificateRepair(Repair):
         "certificate-expired",
         "certificate-key-mismatch",
         "certificate-name-missing",
+        "certificate-not-yet-valid",
         "certificate-unreadable",
         "certificate-untrusted",
         "certificate-usage",

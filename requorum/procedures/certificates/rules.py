@@ -29,11 +29,20 @@ from requorum.diagnosis.preflight.certificates import (
     paths_of,
     san_entries,
 )
+from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.pki import ca
 from requorum.facts.pki.ca import certificates_of, public_pem
-from requorum.facts.pki.certificates import PAIRS, RENEWAL, matches_name, missing_usages, names_in, trusted_by
+from requorum.facts.pki.certificates import (
+    NOT_YET_VALID,
+    PAIRS,
+    RENEWAL,
+    matches_name,
+    missing_usages,
+    names_in,
+    trusted_by,
+)
 from requorum.facts.pki.kubeadm_pki import CLIENTS
 from requorum.problems import Problem
 
@@ -108,6 +117,8 @@ def _faults(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Ite
             yield "certificate-untrusted", f"{path} is not signed by a CA in {ca_path}."
     elif leaf.not_valid_after_utc < host.machine.time:
         yield "certificate-expired", f"{path} expired on {leaf.not_valid_after_utc:%Y-%m-%d}."
+    elif leaf.not_valid_before_utc > host.machine.time and not check_clock(host):
+        yield NOT_YET_VALID, f"{path} is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC."
     elif names := _missing_names(host, kind, leaf):
         yield "certificate-name-missing", f"{path} is not valid for {', '.join(names)}."
     elif kind in PAIRS and (usages := missing_usages(leaf, PAIRS[kind].usages)):

@@ -162,6 +162,45 @@ def test_a_wrong_clock_on_the_signer_is_refused() -> None:
     }
 
 
+def from_the_future(n: int) -> Certificates:
+    return files(certificate("leaf", "ca", [host_of(peer(n))], begins=NOW + timedelta(hours=10)))
+
+
+def with_offset(host: HostFacts, seconds: float) -> HostFacts:
+    """Return a host whose clock is this far ahead of the control node's."""
+    return replace(host, machine=replace(host.machine, asked_at=host.machine.clock - seconds))
+
+
+@pytest.mark.parametrize("state", [stopped, leaderless])
+def test_certificates_from_the_future_are_replaced_if_the_clocks_agree(state: Callable[[int], HostFacts]) -> None:
+    run = run_for(*(with_offset(state(n), 2) for n in range(3)), faulty={n: from_the_future(n) for n in range(3)})
+    assert (run.acts, tuple(order.host for order in run.orders())) == (True, names(0, 1, 2))
+    assert {one.code for one in repairable_faults(run)} == {"certificate-not-yet-valid"}
+
+
+def test_a_host_whose_clock_is_behind_is_named_and_keeps_its_certificates() -> None:
+    run = run_for(healthy(0), healthy(1), with_offset(stopped(2), -40000), faulty={2: from_the_future(2)})
+    (problem,) = run.current_diagnosis.problems
+    assert problem.headline == f"{name(2)}: Its clock is 40000 s behind the control node's."
+    assert run.orders() == []
+
+
+def test_nothing_is_issued_while_the_signer_is_still_ahead() -> None:
+    hosts = (with_offset(healthy(0), 36000), with_offset(healthy(1), 0), with_offset(stopped(2), 0))
+    run = run_for(*hosts, faulty={2: from_the_future(2)})
+    assert codes(run) == {"ca-clock-skew"}
+    assert {one.remedy for one in run.current_diagnosis.problems} == {
+        f"{name(0)}: Its clock is 36000 s ahead of the control node's. Correct it."
+    }
+
+
+def test_without_a_ca_the_advice_is_to_issue_or_to_wait() -> None:
+    run = run_for(healthy(0), healthy(1), stopped(2), faulty={2: from_the_future(2)}, ca=Ca())
+    assert codes(run) == {"certificate-not-yet-valid", "ca-unavailable"}
+    until = f"issue a new certificate or wait until {NOW + timedelta(hours=10):%Y-%m-%d %H:%M:%S} UTC"
+    assert until in run.current_diagnosis.problems[0].remedy
+
+
 def test_resumed_after_the_installation() -> None:
     marker = replace(recovery_marker(), forces=False, repairs=(RepairWork(CertificateRepair.name, names(2)),))
     for third, is_serving in ((leaderless(2), False), (healthy(2), True)):
