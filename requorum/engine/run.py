@@ -32,6 +32,7 @@ from requorum.diagnosis.remembered import record_decisions
 from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.members import may_join
 from requorum.engine.comparisons.members import compare_members
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
@@ -185,6 +186,13 @@ class Run:
         view = self._view()
         view.request = request
         view.decide(request.decisions)
+        return view
+
+    def without_joiners(self, names: Collection[str]) -> Run:
+        """Return a view of this run as if `rejoin` in the inventory also excluded these hosts."""
+        view, inventory = self._view(), self.inventory
+        rejoin = tuple(name for name in inventory.host_names if name not in names and may_join(inventory, name))
+        view.inventory = replace(inventory, etcd=replace(inventory.etcd, rejoin=rejoin))
         return view
 
     def _view(self) -> Run:

@@ -9,23 +9,29 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from requorum.facts.pki.ca import is_valid
 from requorum.facts.pki.certificates import names_in
 
 
 def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:
-    """Describe the files in which every certificate has expired. A kubeconfig may keep an old user after a renewal.
+    """Describe the files in which no certificate is valid now. A kubeconfig may keep an old user after a renewal.
 
     `certificates` has pairs of a path and a PEM file in base64.
     """
-    expiries: dict[str, list[datetime]] = {}
+    leaves: dict[str, list[x509.Certificate]] = {}
     for path, pem in certificates:
         try:
             leaf = x509.load_pem_x509_certificate(base64.b64decode(pem, validate=True))
         except ValueError:
             continue  # unreadable is not expired; the API server will report it more precisely
-        expiries.setdefault(path, []).append(leaf.not_valid_after_utc)
-    latest = {path: max(times) for path, times in expiries.items()}
-    return tuple(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC" for path, end in latest.items() if end < now)
+        leaves.setdefault(path, []).append(leaf)
+    invalid = {path: found for path, found in leaves.items() if not any(is_valid(one, now) for one in found)}
+    return tuple(
+        f"{path} expired on {end:%Y-%m-%d %H:%M} UTC"
+        if (end := max(one.not_valid_after_utc for one in found)) < now
+        else f"{path} is not valid before {max(one.not_valid_before_utc for one in found):%Y-%m-%d %H:%M} UTC"
+        for path, found in invalid.items()
+    )
 
 
 def names_of(pem: bytes) -> frozenset[str]:

@@ -20,7 +20,9 @@ _PROTECTION = "Protect"
 """The label of what keeps another cluster away from the survivor. It depends on which of them is running at the moment."""
 TAKEN, REVISION = "Taken", "Revision"
 """The labels of a snapshot's age and of the bump. Their numbers can grow."""
-NOT_BINDING = (_PROTECTION, TAKEN, REVISION)
+_REASON = "Reason"
+"""The label of why a host is left out. It may have a number that changes, such as the free space."""
+NOT_BINDING = (_PROTECTION, TAKEN, REVISION, _REASON)
 """The labels of the items that may change without voiding a confirmation."""
 
 
@@ -96,6 +98,9 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
         "No SSH",
         "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
     )
+    left_out = [name for name in diagnosis.missing if any(problem.host == name for problem in diagnosis.left_out)]
+    yield from about(left_out, "Left out", "The cluster will serve without such a host until a later run lets it join.")
+    yield from ((_REASON, f"{problem.host}. {problem.summary}") for problem in diagnosis.left_out)
     yield from unreachable_client_hosts(run)
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
     yield from about(removed, "Remove", "These entries will be removed from the member list.")

@@ -17,6 +17,7 @@ from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.run import Login, Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.problems import Problem
+from requorum.procedures.joiners import leave_out_unfit
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
 from requorum.procedures.repair import Repairable
@@ -36,17 +37,23 @@ def give_verdict(run: Run) -> Diagnosis:
 def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis:
     """Return the diagnosis that the run acts on. `verdict` is from `give_verdict`, and `notes` end the evidence."""
     run = run.with_diagnosis(verdict)
-    auth_enabled, denials = _check_login(run)
-    found = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
-    for platform in run.platforms:
-        found = platform.amend_diagnosis(run.with_diagnosis(found), found)
-    found = conclude(run, found)
+    found, denials = _complete(run, verdict)
+    found = leave_out_unfit(run, found, lambda other: _complete(other, give_verdict(other))[0])
     found = _refuse_unknown_repairs(run, found)
     found = found.refused(check_reports(run), first=True)
     found = _add_outlook(run, found, denials)
     if run.mode == "checks":
         found = found.with_plan(Repairable(repairable_faults(run.with_diagnosis(found))))
     return replace(found, proof=(*found.proof, *notes))
+
+
+def _complete(run: Run, verdict: Diagnosis) -> tuple[Diagnosis, list[Problem]]:
+    """Return a verdict with what the login check, the platforms and the procedures add, and the failed logins."""
+    auth_enabled, denials = _check_login(run.with_diagnosis(verdict))
+    found = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
+    for platform in run.platforms:
+        found = platform.amend_diagnosis(run.with_diagnosis(found), found)
+    return conclude(run, found), denials
 
 
 def conclude(run: Run, found: Diagnosis) -> Diagnosis:

@@ -92,6 +92,7 @@ def repairable_faults(run: Run) -> tuple[Problem, ...]:
 
 
 def uncorrected(run: Run, problems: list[Problem]) -> list[Problem]:
-    """Return the preflight problems that no repair of this run is going to correct."""
+    """Return the preflight problems that no repair of this run corrects, and for which it leaves no host out."""
     corrected = {(code, host) for one in Procedures(run).repairs for code in one.corrects for host in one.work.hosts}
+    corrected |= {(problem.code, problem.host) for problem in run.current_diagnosis.left_out}
     return [problem for problem in problems if (problem.code, problem.host) not in corrected]

@@ -320,14 +320,8 @@ def find_cluster_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -
 
 
 def no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str]) -> Problem:
-    host = facts.name
     reason, remedy = explain_no_signer(faults, facts.ca.kubeadm.directory if facts.ca.kubeadm else ca.FOLDER)
-    return Problem(
-        "ca-unavailable",
-        host,
-        f"It needs new certificates ({', '.join(kinds)}). {reason}",
-        f"{remedy}\nTo recover without {host}, list only the other hosts under `rejoin:` in the inventory.",
-    )
+    return Problem("ca-unavailable", facts.name, f"It needs new certificates ({', '.join(kinds)}). {reason}", remedy)
 
 
 def _ca_bundles(

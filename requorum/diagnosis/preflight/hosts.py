@@ -93,6 +93,17 @@ def check_host(
     return problems if restores else problems + check_backup_space(facts, may_have_tail=assumed)
 
 
+def foreign_ports(facts: HostFacts) -> frozenset[int]:
+    """Return etcd's ports that are in use, if etcd is down and other programs are known to have all of them.
+
+    Such a port says nothing about a fence. A pod is excepted, because its stop waits for the port to close.
+    """
+    taken = (facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports
+    foreign = {one.port for one in facts.machine.listeners if "etcd" not in one.program}
+    is_down = not facts.processes and (not facts.unit.is_running or facts.unit.sub == "auto-restart")
+    return frozenset(taken if is_down and taken <= foreign and not facts.advisor.is_run_by_kubelet else ())
+
+
 def check_can_back_up(facts: HostFacts, backup: PurePosixPath, *, fetches: bool) -> list[Problem]:
     """Return what prevents a backup of a member that is otherwise left alone."""
     if facts.machine.uid != 0:
@@ -495,7 +506,10 @@ def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
     if joiner.version_unknown or survivor.version_unknown or release_of(own) == release_of(wanted):
         return []
     summary = f"etcd is {own} here and {wanted} on {survivor.name}."
-    return [Problem("etcd-version-mismatch", joiner.name, summary, "Use the same minor release on both hosts.")]
+    release = f"etcd {shown(release_of(wanted))}"
+    remedy = f"Replace {joiner.image} with an image of {release}" if joiner.image else f"Install {release}"
+    remedy += f" on {joiner.name}. Change the release only once all members have joined."
+    return [Problem("etcd-version-mismatch", joiner.name, summary, remedy)]
 
 
 def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:

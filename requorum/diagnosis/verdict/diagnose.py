@@ -94,6 +94,8 @@ class Diagnosis:
     """The hosts that are to join the cluster."""
     missing: tuple[str, ...] = ()
     """The hosts that are not members and cannot join in this run."""
+    left_out: tuple[Problem, ...] = ()
+    """Why some hosts of `missing` cannot join, although they are reachable and the inventory allows it."""
     unknown_members: tuple[str, ...] = ()
     """The names of failed members whose hosts are not in the inventory."""
     removals: tuple[Member, ...] = ()

@@ -175,7 +175,7 @@ def with_offset(host: HostFacts, seconds: float) -> HostFacts:
 def test_certificates_from_the_future_are_replaced_if_the_clocks_agree(state: Callable[[int], HostFacts]) -> None:
     run = run_for(*(with_offset(state(n), 2) for n in range(3)), faulty={n: from_the_future(n) for n in range(3)})
     assert (run.acts, tuple(order.host for order in run.orders())) == (True, names(0, 1, 2))
-    assert {one.code for one in repairable_faults(run)} == {"certificate-not-yet-valid"}
+    assert {one.code for one in CertificateRepair(run).findings()} == {"certificate-not-yet-valid"}
 
 
 def test_a_host_whose_clock_is_behind_is_named_and_keeps_its_certificates() -> None:

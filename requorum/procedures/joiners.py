@@ -1,0 +1,59 @@
+"""Leave out the hosts that cannot join, so that they do not keep the others from serving.
+
+Such a host is treated as if `rejoin` in the inventory excluded it: it is fenced, and counts as missing. Nothing records
+that, so each run judges it afresh.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from requorum.diagnosis.preflight.capacity import check_quota
+from requorum.diagnosis.preflight.hosts import check_binaries, check_joinable, check_storage, foreign_ports
+from requorum.diagnosis.preflight.start_failures import port_conflicts
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.fixtures.cluster import EtcdMember
+from requorum.engine.run import Run
+from requorum.facts.machine.disk import MIN_FREE_BYTES
+from requorum.problems import Problem
+from requorum.procedures.registry import Authority, uncorrected
+
+
+def leave_out_unfit(run: Run, found: Diagnosis, decide_again: Callable[[Run], Diagnosis]) -> Diagnosis:
+    """Return a diagnosis without the joiners that have obstacles, or a refusal if nothing is gained without them."""
+    if not found.joiners or found.restore or found.rollback or found.verdict is Verdict.UNDELETE:
+        return found
+    view = run.with_diagnosis(found)
+    surveyed = uncorrected(view, [problem for name in found.joiners for problem in _find_obstacles(view, name)])
+    obstacles = [problem for problem in dict.fromkeys((*found.problems, *surveyed)) if problem.host in found.joiners]
+    if not (unfit := {problem.host for problem in obstacles}):
+        return found
+    without = decide_again(run.without_joiners(unfit))
+    if without.acts and unfit <= set(without.others) and _is_worthwhile(view, without, unfit):
+        return replace(without, left_out=tuple(obstacles))
+    return found.refused(obstacles) if found.may_continue else found
+
+
+def _find_obstacles(run: Run, name: str) -> Iterator[Problem]:
+    """Yield what the survey shows to prevent a join. What also prevents a fence or a backup is for `check_host`."""
+    facts, authority, etcd = run.reached[name], Authority(run), EtcdMember(run, name)
+    survivor = authority.as_renewed(EtcdMember(run, run.current_diagnosis.survivor))
+    keeps_data = facts.has_data and name not in run.current_diagnosis.others
+    for problem in check_joinable(facts, survivor, authority.problems(etcd), made=authority.kinds(etcd)):
+        yield problem if problem.host == name else replace(problem, host=name, summary=problem.headline)
+    yield from (*check_storage(facts, survivor, keeps_data=keeps_data), *check_quota(facts, survivor))
+    if not facts.has_data and not facts.version_unconfirmed:  # The programs verify the backup of any data.
+        yield from check_binaries(facts)
+    if foreign_ports(facts):
+        yield from port_conflicts(facts)
+
+
+def _is_worthwhile(run: Run, without: Diagnosis, unfit: set[str]) -> bool:
+    """Return whether the run can fence these hosts, and does more than take them out of a cluster that serves."""
+    if any(run.reached[name].machine.backup_free < MIN_FREE_BYTES for name in unfit):
+        return False
+    repaired = {name for work in without.repairs for name in work.hosts} - unfit
+    has_work = bool(without.to_start or without.joiners or without.unfenced or repaired or run.own_markers)
+    is_serving = any(run.reached[one.host].api.is_healthy for one in without.replaced if one.host in unfit)
+    return without.down or (has_work and not is_serving)
