@@ -26,12 +26,13 @@ def leave_out_unfit(run: Run, found: Diagnosis, decide_again: Callable[[Run], Di
         return found
     view = run.with_diagnosis(found)
     surveyed = uncorrected(view, [problem for name in found.joiners for problem in _find_obstacles(view, name)])
-    obstacles = [problem for problem in dict.fromkeys((*found.problems, *surveyed)) if problem.host in found.joiners]
+    known = [problem for problem in found.problems if problem.host in found.joiners and not problem.decisions]
+    obstacles = tuple(dict.fromkeys((*known, *surveyed)))
     if not (unfit := {problem.host for problem in obstacles}):
         return found
     without = decide_again(run.without_joiners(unfit))
     if without.acts and unfit <= set(without.others) and _is_worthwhile(view, without, unfit):
-        return replace(without, left_out=tuple(obstacles))
+        return replace(without, left_out=obstacles)
     return found.refused(obstacles) if found.may_continue else found
 
 

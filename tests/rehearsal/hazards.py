@@ -100,6 +100,29 @@ def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventor
     return done
 
 
+def leaves_out(
+    lab: Lab, writes: Iterable[Write], hosts: Sequence[str], says: Iterable[str], *, verdict: str = "lost"
+) -> Done:
+    """Assert that a run ends the outage without these hosts, fences them, and gives the reasons before and after."""
+    done, members = run(lab), [host for host in lab.hosts if host.short not in hosts]
+    says = [*says, "Left out:", f"{len(members)} of {len(lab.hosts)} members are healthy"]
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+    assert done.summary["missing"] == [lab.host(host).name for host in hosts]
+    assert_cluster_complete(lab, writes, members)
+    for host in hosts:
+        assert f"{host} was left out:" in done.flat, done.output
+        assert lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout == ""
+    return done
+
+
+def joins_later(lab: Lab, writes: Iterable[Write], *, inventory: Path | None = None) -> None:
+    """Assert that a run adds the hosts that an earlier one has left out."""
+    says = [f"{len(lab.hosts)} of {len(lab.hosts)} members are healthy"]
+    assert_outcome(run(lab, inventory=inventory), exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
+
+
 def restarts(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventory: Path | None = None) -> Done:
     """Assert that a run restores the quorum without a forced start, with every member back and no write lost."""
     done = run(lab, inventory=inventory)

@@ -60,9 +60,14 @@ def _expired_ca(lab: Lab) -> None:
     lab.run("etcd-1", "systemctl restart --no-block etcd")
 
 
-def _an_hour_behind(lab: Lab) -> None:
+def _not_valid_yet(lab: Lab) -> None:
     reissue_certificates(lab, "etcd-1", begins=timedelta(hours=1))
     lab.run("etcd-1", "systemctl restart --no-block etcd")
+
+
+def _not_valid_yet_without_ca(lab: Lab) -> None:
+    remove_ca_key(lab)
+    _not_valid_yet(lab)
 
 
 def _port_taken(lab: Lab) -> None:
@@ -87,6 +92,7 @@ HOST = "etcd-1.example.com"
 REPAIRED: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "disabled": (_disabled, [f"{HOST}. The unit etcd is disabled there and will be enabled"]),
     "foreign-data": (_owned_by_root, [f"Owner: {HOST}"]),
+    "not-valid-yet": (_not_valid_yet, ["/etc/etcd/peer.crt is not valid before"]),
     "closed-data": (_no_permissions, [f"Owner: {HOST}"]),
 }
 """As `CAUSES`, for those that a run corrects."""
@@ -95,7 +101,7 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "expired-server-certificate": (_expired_server, [f"{HOST}: /etc/etcd/server.crt expired on"]),
     "expired-peer-certificate": (_expired_peer, [f"{HOST}: /etc/etcd/peer.crt expired on"]),
     "expired-ca": (_expired_ca, [f"{HOST}: The CA in /etc/etcd/ca.crt expired on"]),
-    "clock-an-hour-behind": (_an_hour_behind, [f"{HOST}: /etc/etcd/peer.crt is not valid before"]),
+    "not-valid-yet": (_not_valid_yet_without_ca, [f"{HOST}: /etc/etcd/peer.crt is not valid before", "or wait until"]),
     "port-taken": (_port_taken, [f"{HOST}: Another process listens on port 2380"]),
     "wrong-peer-url": (
         _wrong_peer_url,

@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from lab import Lab, checksums, masters
 from lab.spec import IN_CONTAINERS, ON_MASTERS, Host
 from lab.writer import Write
-from tests.rehearsal.hazards import edited, line_of, remove_ca_key
+from tests.rehearsal.hazards import edited, leaves_out, line_of, remove_ca_key
 from tests.rehearsal.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -225,13 +225,13 @@ def test_abort_removes_the_new_certificates(lab3: Lab) -> None:
 
 @full
 def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path: Path) -> None:
-    """A damaged CA bundle is refused. With `certificates: make`, the files are replaced and the old ones are saved."""
+    """A host with a damaged CA bundle is left out. With `certificates: make`, the files are saved and replaced."""
     writes = replace_host(lab3)
     lab3.power_off(NEW)
     lab3.boot(NEW, new=True)
     lab3.run(NEW, "echo damaged > /etc/etcd/ca.crt")
     old = lab3.run(NEW, "cat /etc/etcd/server.crt").stdout
-    assert_refused(lab3, "/etc/etcd/ca.crt is not a PEM certificate")
+    leaves_out(lab3, writes, [NEW], ["/etc/etcd/ca.crt is not a PEM certificate"])
     line = line_of(lab3, NEW)
     inventory = edited(lab3, tmp_path / "inventory.yaml", (line, line.replace("}", ", certificates: make}")))
     assert_recovered(lab3, run(lab3, inventory=inventory), writes)
@@ -239,13 +239,6 @@ def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path:
     known = serials(lab3)
     assert run(lab3, inventory=inventory).exit == 0
     assert serials(lab3) == known, "usable certificates must not be reissued"
-
-
-def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
-    before = lab.checksums()
-    done = run(lab, inventory=inventory)
-    assert checksums.changes(before, lab.checksums()) == []
-    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=[*says, "Nothing was changed."])
 
 
 @full
@@ -256,18 +249,18 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
             "chmod 0644 /etc/etcd/peer.key",
             ["can read the private key /etc/etcd/peer.key", "chmod o= /etc/etcd/peer.key"],
         ),
-        ("chown root: /etc/etcd/peer.key", ["[certificate-unreadable]", "/etc/etcd/peer.key (ETCD_PEER_KEY_FILE)"]),
-        ("rm /etc/etcd/peer.key", ["[certificate-unreadable]", "/etc/etcd/peer.key (ETCD_PEER_KEY_FILE)"]),
+        ("chown root: /etc/etcd/peer.key", ["/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is missing, or"]),
+        ("rm /etc/etcd/peer.key", ["/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is missing, or"]),
     ],
     ids=["world-readable", "wrong-owner", "missing"],
 )
-def test_exposed_unreadable_or_missing_key_is_refused(lab3: Lab, damage: str, says: list[str]) -> None:
-    replace_host(lab3)
+def test_exposed_unreadable_or_missing_key_leaves_the_host_out(lab3: Lab, damage: str, says: list[str]) -> None:
+    writes = replace_host(lab3)
     lab3.power_off(NEW)
     lab3.boot(NEW, new=True)
     remove_ca_key(lab3)
     lab3.run(NEW, damage)
-    assert_refused(lab3, *says)
+    leaves_out(lab3, writes, [NEW], says)
 
 
 @full
@@ -288,19 +281,14 @@ def test_lost_ca_host_is_only_a_warning(lab3: Lab, tmp_path: Path) -> None:
 
 
 @full
-def test_new_host_without_a_ca_is_refused(lab3: Lab, tmp_path: Path) -> None:
-    """The refusal comes before any change and offers both remedies. Without the new host, the others recover."""
+def test_new_host_without_a_ca_is_left_out(lab3: Lab) -> None:
     writes = written(lab3)
     lab3.power_off(CA_HOST, NEW)
     lab3.boot(CA_HOST, new=True, certificates=False)
     lab3.destroy_data(NEW)
     lab3.boot(NEW)
     needs = "It needs new certificates (server, peer). No reachable host has the CA's key"
-    assert_refused(lab3, "[ca-unavailable]", needs, "Bring the CA's host back", "`rejoin:`")
-    inventory = edited(lab3, tmp_path / "inventory.yaml", ("  hosts:\n", f"  rejoin: [{NEW}.example.com]\n  hosts:\n"))
-    done = run(lab3, inventory=inventory)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])
-    assert_cluster_complete(lab3, writes, [OTHER, NEW])
+    leaves_out(lab3, writes, [CA_HOST], [needs, "Bring the CA's host back"])
 
 
 @full

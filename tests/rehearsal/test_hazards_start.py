@@ -15,6 +15,9 @@ import pytest
 from lab import Lab, machine, wait
 from tests.rehearsal.hazards import (
     LOST,
+    empty,
+    joins_later,
+    leaves_out,
     put,
     recovers,
     refused,
@@ -23,7 +26,7 @@ from tests.rehearsal.hazards import (
     stop,
     take_port,
 )
-from tests.rehearsal.runbook_runs import assert_outcome, broken, run
+from tests.rehearsal.runbook_runs import assert_outcome, broken, run, written
 
 Labs = Callable[..., Lab]
 FULL = pytest.mark.full
@@ -141,12 +144,31 @@ def test_unit_that_keeps_starting_the_survivor_stops_the_run(lab3: Lab) -> None:
 
 
 @FULL
-def test_port_in_use_on_a_joiner_is_refused(lab3: Lab) -> None:
-    """A fence is verified by closed ports, so the run would otherwise fail after fencing the other hosts."""
-    broken(lab3, LOST, "destroyed")
+def test_hosts_that_cannot_join_are_left_out_until_they_are_corrected(lab3: Lab) -> None:
+    writes = broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
+    lab3.run("etcd-1", "mv /usr/bin/etcd /root/ && systemctl mask etcd")
     take_port(lab3, "etcd-2", 2380)
-    refused(lab3, "lost", ["etcd-2.example.com", "Another process listens on port 2380"])
+    says = ["etcd is not installed", "systemctl unmask etcd", "Another process listens on port 2380"]
+    leaves_out(lab3, writes, LOST, says)
+    refused(lab3, "unfinished", says)
+    lab3.run("etcd-1", "mv /root/etcd /usr/bin/ && systemctl unmask etcd")
+    leaves_out(lab3, writes, ["etcd-2"], says[-1:], verdict="unfinished")
+    lab3.run("etcd-2", "systemctl stop other")
+    joins_later(lab3, writes)
+
+
+@FULL
+def test_members_are_started_without_a_host_that_cannot_join(lab3: Lab) -> None:
+    writes = written(lab3, 20)
+    stop(lab3, lab3.hosts)
+    empty(lab3, ["etcd-2"])
+    lab3.run(
+        "etcd-2", "mount -t tmpfs -o size=1m tmpfs /var/lib/etcd && { cat /dev/zero > /var/lib/etcd/db.old; true; }"
+    )
+    leaves_out(lab3, writes, ["etcd-2"], ["has 0 bytes free"], verdict="restartable")
+    lab3.run("etcd-2", "umount /var/lib/etcd")
+    joins_later(lab3, writes)
 
 
 @FULL

@@ -161,7 +161,8 @@ def test_lost_quorum_with_a_client_certificate(labs: Labs, tmp_path: Path) -> No
     lose_quorum_with_tail(lab)
     in_parallel(install, (SURVIVOR, "etcd-1"))
     inventory = with_auth(lab, tmp_path, BY_CERTIFICATE)
-    refused(lab, "lost", ["etcd-2.example.com: /etc/etcd/admin.crt is missing"], inventory=inventory)
+    says = ["Left out: etcd-2.example.com", "etcd-2.example.com. /etc/etcd/admin.crt is missing"]
+    assert_outcome(run(lab, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost", says=says)
     install("etcd-2")
     done = run(lab, inventory=inventory)
     assert_recovered(lab, done, "lost", alone=("alone/1", "alone/2", "alone/committed"))

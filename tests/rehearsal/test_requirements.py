@@ -1,4 +1,4 @@
-"""Hosts with new disks and few programs: what is lacking is repaired, replaced by a fallback, or refused before any change."""
+"""Hosts with new disks and few programs: what is lacking is repaired, replaced by a fallback, or found before any change."""
 
 from __future__ import annotations
 
@@ -41,7 +41,8 @@ def test_recovery_with_new_disks_and_without_optional_programs(labs: Labs) -> No
     refused(lab, "lost", ["not installed: tar"])
 
     lab.run("etcd-1", "mv /root/tar /usr/bin/ && sed -i 's/^etcd:/renamed:/' /etc/passwd")
-    refused(lab, "lost", ["who does not exist", "cannot enter /srv/fast", "cannot write to /srv/fast", "for a new WAL"])
+    says = ["who does not exist", "cannot enter /srv/fast", "cannot write to /srv/fast", "for a new WAL", "Left out:"]
+    assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost", says=says)
 
     lab.run("etcd-1", "sed -i 's/^renamed:/etcd:/' /etc/passwd")
     lab.run("etcd-2", "rm /srv/fast/unrelated && mount -o remount,size=256m /srv/fast")

@@ -1,6 +1,6 @@
 """A WAL in its own directory (`ETCD_WAL_DIR`) is read, committed, backed up and moved aside there.
 
-A WAL on its own disk inside the data directory cannot be moved aside, and is refused.
+A WAL on its own disk inside the data directory cannot be moved aside, so its host is left out.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import pytest
 
 from lab import Lab
 from lab.parallel import in_parallel
-from tests.rehearsal.hazards import LOST, leave, recovers, refused, tree
+from tests.rehearsal.hazards import LOST, joins_later, leave, leaves_out, tree
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run, written
 from tests.rehearsal.sabotage import sabotaged
 
@@ -75,12 +75,8 @@ def test_a_wal_disk_inside_the_data_directory(lab3: Lab) -> None:
         "etcd-1",
         f"systemctl stop etcd; mkdir -p {wal} && mount -t tmpfs tmpfs {wal} && chown -R etcd: {lab3.record.spec.data_dir}/member",
     )
-    says = [
-        "etcd-1.example.com",
-        "Check that the host can join",
-        f"A file system is mounted at {wal}, inside etcd's data",
-    ]
-    remedy = re.search(r"^ +(cp -aT .+)$", refused(lab3, "lost", says).output, re.MULTILINE)
+    says = [f"A file system is mounted at {wal}, inside etcd's data"]
+    remedy = re.search(r"^ +(cp -aT .+)$", leaves_out(lab3, writes, ["etcd-1"], says).output, re.MULTILINE)
     assert remedy
     lab3.run("etcd-1", remedy[1])
-    recovers(lab3, writes, [])
+    joins_later(lab3, writes)

@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 
 from lab import Lab, wait
 from lab.writer import Write, Writer
+from requorum.facts.pki.ca import is_valid
 from requorum.facts.pki.certificates import names_in
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import reissue_certificates, stop
@@ -123,8 +124,9 @@ def test_lost_quorum_is_resumed(lab3: Lab) -> None:
     assert left_behind(lab3) == []
 
 
-def test_kubeadm_with_the_api_servers_certificate(labs: Labs) -> None:
-    """One node's etcd and API server restart with the expired certificates, and the others keep running."""
+@pytest.mark.parametrize("begins", [2 * PAST, -PAST], ids=["expired", "not valid yet"])
+def test_kubeadm_with_the_api_servers_certificate(labs: Labs, begins: timedelta) -> None:
+    """One node's etcd and API server restart with the invalid certificates, and the others keep running."""
     lab, pki = labs(topology="kubeadm", kubernetes=VERSION), "/etc/kubernetes/pki"
     objects, now = create(lab, "cp-0", "before"), datetime.now(timezone.utc)
     key = load_pem_private_key(lab.run("cp-0", f"cat {pki}/etcd/ca.key").stdout.encode(), None)
@@ -133,18 +135,18 @@ def test_kubeadm_with_the_api_servers_certificate(labs: Labs) -> None:
     places = [(host.short, f"{pki}/{stem}.crt") for host in lab.hosts for stem in stems]
     originals = {place: certificate(lab, *place) for place in places}
     for (host, path), old in originals.items():
-        expired = x509.CertificateBuilder(
-            old.issuer, old.subject, old.public_key(), 7, now + 2 * PAST, now + PAST, list(old.extensions)
+        invalid = x509.CertificateBuilder(
+            old.issuer, old.subject, old.public_key(), 7, now + begins, now + begins - PAST, list(old.extensions)
         )
-        lab.run(host, f"cat > {path} && sync", stdin=expired.sign(key, SHA256()).public_bytes(Encoding.PEM).decode())
+        lab.run(host, f"cat > {path} && sync", stdin=invalid.sign(key, SHA256()).public_bytes(Encoding.PEM).decode())
     lab.power_off("cp-2")
     lab.boot("cp-2")
     wait.until(lambda: lab.run("cp-2", "ss -Hltn sport = 2380").stdout != "", "etcd runs on cp-2", 90)
     assert_repaired(run(lab), "restartable")
     for place, old in originals.items():
         new = certificate(lab, *place)
-        assert (new.subject, new.not_valid_after_utc > now) == (old.subject, True)
+        assert (new.subject, is_valid(new, datetime.now(timezone.utc))) == (old.subject, True)
         assert names_in(new) >= names_in(old)
     on_all(lab, "mv /etc/kubernetes/replaced-by-requorum-* /root/replaced")  # These are kept, and are no leftovers.
-    assert certificate(lab, "cp-2", f"/root/replaced{pki}/apiserver-etcd-client.crt").not_valid_after_utc < now
+    assert not is_valid(certificate(lab, "cp-2", f"/root/replaced{pki}/apiserver-etcd-client.crt"), now)
     assert_control_plane(lab, objects)

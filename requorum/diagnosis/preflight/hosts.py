@@ -503,7 +503,7 @@ def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -
 
 def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     own, wanted = joiner.machine.etcd_version, survivor.machine.etcd_version
-    if joiner.version_unknown or survivor.version_unknown or release_of(own) == release_of(wanted):
+    if not own or not wanted or release_of(own) == release_of(wanted):  # `check_binaries` reports a missing etcd
         return []
     summary = f"etcd is {own} here and {wanted} on {survivor.name}."
     release = f"etcd {shown(release_of(wanted))}"

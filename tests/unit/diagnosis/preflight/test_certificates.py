@@ -211,7 +211,7 @@ def test_existing_bundle_of_another_ca_is_replaced_only_on_request() -> None:
 def test_no_host_can_sign(survivor: HostFacts, expected: str) -> None:
     found = problem("ca-unavailable", survivor, NEW)
     assert expected in found
-    assert "Bring the CA's host back, or restore /etc/etcd/ca" in found
+    assert "It needs new certificates (server, peer)." in found
 
 
 def test_invalid_host_name() -> None:

@@ -84,7 +84,7 @@ def codes(run: Run) -> list[str]:
 
 
 FULL, HEALTHY = [full(n) for n in range(3)], [healthy(n) for n in range(3)]
-LOST = [full_on_disk(0), emptied(1), emptied(2)]
+LOST = [full_on_disk(0), with_free(emptied(1)), with_free(emptied(2))]
 
 
 @pytest.mark.parametrize(
@@ -117,7 +117,7 @@ def test_live_data_that_fills_the_quota_is_refused_until_the_quota_is_enough(
 
 
 def test_the_smallest_quota_counts_even_on_a_joiner(examine: Examine) -> None:
-    [problem] = examine(*LOST[:2], with_quota(2, emptied(2), GIB), live=GIB).current_diagnosis.problems
+    [problem] = examine(*LOST[:2], with_quota(2, LOST[2], GIB), live=GIB).current_diagnosis.problems
     assert (problem.code, problem.host) == ("quota-full", *names(2))
 
 

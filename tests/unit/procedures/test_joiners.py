@@ -1,0 +1,131 @@
+"""When a host that cannot join is left out, and when it still refuses the run."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.preflight.hosts import check_host, foreign_ports
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.engine.survey.authentication import LoginCheck
+from requorum.facts.network.ports import Listener
+from requorum.plugin.outcome import outcome
+from requorum.procedures import inspection
+from requorum.procedures.consequences import NOT_BINDING, membership_changes
+from requorum.procedures.registry import uncorrected
+from requorum.remote import Remote
+from requorum.request import Request
+from tests.unit.builders import (
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    recovery_marker,
+    stopped,
+    survey,
+)
+
+OBSTACLES = {
+    "etcd-version-mismatch": {"etcd_version": "3.5.16"},
+    "etcd-missing": {"etcd_version": ""},
+    "data-no-space": {"data_free": 0},
+    "clock-skew": {"clock": 1_700_000_600.0},
+    "port-in-use": {"ports": frozenset({2380}), "listeners": (Listener(2380, 7, "nginx"),)},
+}
+NEWER = OBSTACLES["etcd-version-mismatch"]
+
+
+def having(host, **values):
+    return replace(host, machine=replace(host.machine, **{"ports": frozenset(), **values}))
+
+
+@pytest.fixture
+def examine(tmp_path, monkeypatch):
+    monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda remote, facts: ())
+    monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
+    monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
+    monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
+
+    def examined(*hosts, flags=UNDECIDED):
+        run = Run("plan", inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
+        run.request = Request(flags)
+        inspection.examine(run)
+        return run
+
+    return examined
+
+
+def remaining(run, n):
+    problems = check_host(run.reached[name(n)], run.inventory.backup.directory, survivor=name(0))
+    return [problem.code for problem in uncorrected(run, problems)]
+
+
+@pytest.mark.parametrize("code", OBSTACLES)
+@pytest.mark.parametrize(
+    ("others", "verdict"),
+    [((leaderless(0), having(emptied(1))), Verdict.LOST), ((stopped(0), stopped(1)), Verdict.RESTARTABLE)],
+    ids=["forced", "started"],
+)
+def test_the_outage_ends_and_the_host_is_only_fenced(examine, code, others, verdict):
+    run = examine(*others, having(emptied(2), **OBSTACLES[code]))
+    found = run.current_diagnosis
+    assert (found.verdict, found.acts, found.missing) == (verdict, True, names(2))
+    assert {(one.code, one.host) for one in found.left_out} == {(code, name(2))}
+    assert (run.hosts(Role.FINAL_MEMBERS), name(2) in run.hosts(Role.OTHERS)) == (names(0, 1), True)
+    assert remaining(run, 2) == []
+
+
+def test_the_confirmation_and_the_result_say_why(examine):
+    run = examine(leaderless(0), having(emptied(1)), having(emptied(2), **NEWER))
+    items, reason = dict(membership_changes(run)), f"etcd is 3.5.16 here and 3.4.23 on {name(0)}."
+    assert (items["Left out"].startswith(name(2)), items["Reason"]) == (True, f"{name(2)}. {reason}")
+    assert "Left out" not in NOT_BINDING
+    run.mode = "recovery"
+    run.begin()
+    final = replace(run.diagnosis, verdict=Verdict.HEALTHY, down=False, members=names(0, 1), joiners=())
+    ended = outcome(run, final, stopped=False)
+    assert (ended.exit, ended.missing) == (0, names(2))
+    assert f"etcd-2 was left out: {reason}\nInstall etcd 3.4 on {name(2)}." in ended.awaits
+
+
+def test_an_obstacle_to_the_fence_still_refuses(examine):
+    survivor = (leaderless(0), having(emptied(1)))
+    assert not examine(*survivor, having(emptied(2), data_free=0, backup_free=0)).acts
+    assert remaining(examine(*survivor, having(emptied(2), uid=1000, **NEWER)), 2) == ["not-root"]
+
+
+@pytest.mark.parametrize("listeners", [(), (Listener(2380, 7, "etcd-v3.5"),)], ids=["unknown", "another etcd"])
+def test_a_port_that_may_be_a_members_still_refuses(examine, listeners):
+    host = having(emptied(2), ports=frozenset({2380}), listeners=listeners, **NEWER)
+    assert not foreign_ports(host)
+    assert remaining(examine(leaderless(0), having(emptied(1)), host), 2) == ["port-in-use"]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "flags"),
+    [
+        ((healthy(0, members(0, 1)), healthy(1, members(0, 1)), emptied(2, fenced=True)), UNDECIDED),
+        ((healthy(0), healthy(1), emptied(2)), UNDECIDED),
+        ((healthy(0), healthy(1), healthy(2)), Decisions(replace=names(2))),
+    ],
+    ids=["left out earlier", "emptied", "to be replaced"],
+)
+def test_a_cluster_that_serves_is_not_only_shrunk(examine, hosts, flags):
+    found = examine(*hosts[:2], having(hosts[2], **NEWER), flags=flags).current_diagnosis
+    assert [(one.code, one.host) for one in found.problems] == [("etcd-version-mismatch", name(2))]
+    assert examine(*hosts[:2], having(hosts[2]), flags=flags).current_diagnosis.joiners == names(2)
+
+
+def test_an_interrupted_recovery_is_finished_without_the_host(examine):
+    marker = recovery_marker()
+    serving = (healthy(n, members(0, 1), marker=marker) for n in (0, 1))
+    found = examine(*serving, having(emptied(2, fenced=True, marker=marker), **NEWER)).current_diagnosis
+    assert (found.verdict, found.acts, found.joiners, found.missing) == (Verdict.UNFINISHED, True, (), names(2))
