@@ -259,14 +259,12 @@ def _awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list[str]:
         return [f"{_short_names(back, run)} {_is_or_are(back)} back. {RERUN}"]
     rejoin = run.inventory.etcd.rejoin
     excluded = [name for name in missing if rejoin is not None and name not in rejoin]
-    obstacles = run.current_diagnosis.left_out
-    explained = {*excluded, *(problem.host for problem in obstacles)}
-    lines, away = (
-        [f"{_short_names([one.host], run)} was left out: {one.summary}\n{one.remedy}" for one in obstacles],
-        [],
-    )
-    if obstacles:
-        lines.append("Then run the same command again.")
+    explained, reasons = set(excluded), dict[str, list[str]]()
+    for problem in run.current_diagnosis.left_out:
+        explained.add(problem.host)
+        reasons.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
+    lines, away = [f"Left out {_short_names(names, run)}: {reason}" for reason, names in reasons.items()], []
+    lines += ["Then run the same command again."] if reasons else []
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
         if isinstance(host, UnreachableHost) and host.alive:

@@ -110,7 +110,7 @@ def leaves_out(
     assert done.summary["missing"] == [lab.host(host).name for host in hosts]
     assert_cluster_complete(lab, writes, members)
     for host in hosts:
-        assert f"{host} was left out:" in done.flat, done.output
+        assert re.search(rf"Left out [^:]*{host}[^:]*:", done.flat), done.output
         assert lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout == ""
     return done
 

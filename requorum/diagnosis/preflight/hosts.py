@@ -508,7 +508,7 @@ def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
     summary = f"etcd is {own} here and {wanted} on {survivor.name}."
     release = f"etcd {shown(release_of(wanted))}"
     remedy = f"Replace {joiner.image} with an image of {release}" if joiner.image else f"Install {release}"
-    remedy += f" on {joiner.name}. Change the release only once all members have joined."
+    remedy += f" on this host. Leave {survivor.name} at its release until all members have joined."
     return [Problem("etcd-version-mismatch", joiner.name, summary, remedy)]
 
 

@@ -93,7 +93,7 @@ def test_the_confirmation_and_the_result_say_why(examine):
     final = replace(run.diagnosis, verdict=Verdict.HEALTHY, down=False, members=names(0, 1), joiners=())
     ended = outcome(run, final, stopped=False)
     assert (ended.exit, ended.missing) == (0, names(2))
-    assert f"etcd-2 was left out: {reason}\nInstall etcd 3.4 on {name(2)}." in ended.awaits
+    assert f"Left out etcd-2: {reason}\nInstall etcd 3.4 on this host." in ended.awaits
 
 
 def test_an_obstacle_to_the_fence_still_refuses(examine):
