@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from datetime import datetime, timezone
 from requorum.diagnosis.wording import command, lines
 from requorum.etcd.config.docker import parse_run
 from requorum.facts.host import HostFacts
-from requorum.facts.state.ending import Ending
+from requorum.facts.state.ending import NO_FILES, Ending
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +92,7 @@ def _find_limits(facts: HostFacts, end: Ending) -> Iterator[Cause]:
         probe = "startup" if manifest.startup_seconds else "liveness"
         summary = f"The kubelet may have killed it: its {probe} probe can do that after {seconds} s{database}."
         yield Cause("probe", summary, f"Raise the failureThreshold of that probe in {place}.", is_confirmed=False)
-    if any("too many open files" in error for error in end.errors):
+    if any(re.search(NO_FILES, error) for error in end.errors):
         is_units = end.open_files and not facts.image
         summary = f"It may open {end.open_files} files." if is_units else "It could not open any more files."
         yield Cause("open-files", summary, f"Raise the limit on open files (LimitNOFILE or ulimit) in {place}.")

@@ -23,12 +23,12 @@ from requorum.remote.recording import recorded_errors
 
 RECENT_SECONDS = 600
 """Once a process has run this long, the end of the one before it is of no interest."""
-_LOADED = "ready to serve client requests|is starting a new election|failed to publish|publish error"
-_NO_FILES = "too many open files"
+NO_FILES = "too many open files|file descriptor limit"
+_LOADED = r"serving peer traffic|starting server\.\.\.|ready to serve client requests|is starting a new election"
 _RELOADED = "/run/systemd/generator"
 """systemd creates this directory again at each reload and each boot."""
 _PROPERTIES = (
-    "ExecMainCode,ExecMainStatus,ExecMainExitTimestamp,Result,NeedDaemonReload,"
+    "ExecMainCode,ExecMainStatus,ExecMainExitTimestamp,Result,NeedDaemonReload,User,"
     "MemoryLimit,TimeoutStartUSec,LimitNOFILE,FragmentPath,DropInPaths,EnvironmentFiles,ExecStart,ExecStartPre"
 )
 
@@ -45,7 +45,7 @@ if has_own_unit; then
   # systemd 219 has neither the last two properties, nor times with fractions of a second.
   shown=$(systemctl show "$unit" -p {_PROPERTIES},MemoryMax,LimitNOFILESoft) ||
     shown=$(systemctl show "$unit" -p {_PROPERTIES})
-  grep -E '^(ExecMain|Result|Need|Memory|Timeout|Limit)' <<< "$shown"
+  grep -E '^(ExecMain|Result|Need|User|Memory|Timeout|Limit)' <<< "$shown"
   log=$(timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all -o short-iso-precise)
   [ -z "$etcd_container" ] || {{ if [[ $shown == *podman* ]]; then timeout -k 1 5 podman container inspect "$etcd_container"
     else docker_is_up && ask_docker container inspect "$etcd_container"; fi | state | grep -oi 'Memory:.*\|OOMKilled:true'; }}
@@ -61,7 +61,7 @@ elif docker_is_up && id=$(service_ids | head -n 1) && [ -n "$id" ]; then
     sed -E 's/^([^ ]+) container ([a-z]+) (.*[( ](exitCode=[0-9]+))?.*/\1 - engine: \2 \4/'
 fi 2>/dev/null
 {{ printf '%s\nUsage\n' "${{log:-$(timed_log 3000)}}" |  # the last word makes grep print the end of the log
-    grep -aE -B 3 ' systemd\[1\]: |{FATAL}|{_LOADED}|{_NO_FILES}|(^| )[Uu]sage(:|$| of)' | tail -n 800 | cut -c 1-800
+    grep -aE -B 3 ' systemd\[1\]: |{FATAL}|{_LOADED}|{NO_FILES}|(^| )[Uu]sage(:|$| of)' | tail -n 800 | cut -c 1-800
   timeout -k 1 3 journalctl -k -n 3000 --no-pager -o short-iso | grep -E "Killed process [0-9]+ \(${{etcd_comm:-etcd}}\)"
   mapfile -t files < <(grep -oE '/[^ ;"]+' <<< "$shown"; type -P etcd; printf '%s\n' "$etcd_config_files" "$etcd_path" \
     {" ".join(f'"${variable_of(name)}"' for name in TLS_FILES)} $pod_manifest /etc/group {_RELOADED})
@@ -82,7 +82,8 @@ _LINE = re.compile(_TIME + r" (?:\S+ (\S+\[\d+\]|engine|kernel): )?(.*)")
 _EXIT = re.compile(r"(?i)(main|control) process exited, code=(\w+),? status=(\d+)|^die exitCode=(\d+)")
 _RESULT = re.compile(r"Failed with result '([a-z-]+)'")
 _NOT_EXECUTED = re.compile("Failed to load environment files|Dependency failed for ")
-_NOT_AN_ERROR = re.compile(r'^\s|^$|"level":"(info|debug)"| [IDN] \| ')
+_NOT_AN_ERROR = re.compile(r'^\s|^$|"level":"(info|debug)"| [IDN] \| | m=\+[\d.]+ container ')
+"""Matches usage text, etcd's routine records and Podman's events."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +114,7 @@ class Ending:
     start_timeout: str = ""
     open_files: int = 0
     denied: tuple[str, ...] = ()
-    """The paths to which etcd was denied access, each with its owner and mode."""
+    """The paths to which etcd was denied access, each with its owner and mode. It is empty if one has changed."""
 
 
 @dataclass(slots=True)
@@ -134,9 +135,15 @@ class _Run:
         if not said and self.end and self.end.status:
             before_usage = takewhile(lambda line: not line.lower().startswith("usage"), self.lines)
             said = [line for line in before_usage if not _NOT_AN_ERROR.search(line)][-2:]
-        said += [line for line in self.lines if _NO_FILES in line][-1:]
+        said += [line for line in self.lines if re.search(NO_FILES, line)][-1:]
         texts = ("".join(filter(str.isprintable, readable_log(recorded_errors(line))))[:300] for line in said)
         return tuple(dict.fromkeys(texts))[-3:]
+
+    @property
+    def manner(self) -> object:
+        """A value that is equal for runs that have ended alike."""
+        errors = [re.sub(r"\d+", "", error) for error in self.errors]
+        return self.end and not self.is_stopped and (self.end.status, self.end.signal, errors)
 
     def note(self, at: float, source: str, text: str) -> None:
         """Take in what the supervisor says of this run. The first statement about each detail counts."""
@@ -169,7 +176,8 @@ def parse(output: str) -> Ending | None:
         return None
     events = [(_time(line), found[5] or "", found[6]) for line in lines if (found := _LINE.match(line))]
     if not any(source == "engine" for _, source, _ in events):
-        events += _events_in_states(lines, values)
+        logged = max((at for at, _, text in events if _EXIT.search(text)), default=0)
+        events += [event for event in _events_in_states(lines, values) if event[0] >= logged + 1]
     runs, is_restarted = _split(sorted(events, key=lambda event: event[0])), "lives" in values
     present = runs.pop() if is_restarted and runs and not runs[-1].end else None
     runs = [run for run in runs if run.has_loaded or (run.end and not run.is_stopped)]
@@ -179,21 +187,18 @@ def parse(output: str) -> Ending | None:
         return None
     kills = [at for at, source, _ in events if source == "kernel" and abs(at - end.at) <= 2]
     is_out_of_memory = end.signal == "KILL" and (bool(kills) or "OOMKilled:true" in lines)
-    run, how = runs[-1], (end.status, end.signal)
-    alike = takewhile(
-        lambda one: one.end and not one.is_stopped and (one.end.status, one.end.signal) == how, runs[::-1]
-    )
-    denied = _find_denied(run.errors, lines)
+    run = runs[-1]
+    denied = _find_denied(run.errors, lines, values.get("User", ""))
     stamps = [(float(found[1]), found[2]) for line in lines if (found := re.match(r"file ([\d.]+) (.+)", line))]
     changed = [path for at, path in stamps if at > (run.began or end.at)]
     changed += [_RELOADED] * (values.get("NeedDaemonReload") == "yes")
-    changed += [path for path, (at, _, _) in denied.items() if at > end.at]
+    changed += (corrected := [path for path, (at, _) in denied.items() if at > end.at])
     limits = re.findall(r"(?m)^(?:MemoryMax=|MemoryLimit=|(?:state .*)?Memory:)([1-9]\d{0,17})\b", output)
     open_files = values.get("LimitNOFILESoft") or values.get("LimitNOFILE", "")
     return replace(
         end,
         result="oom-kill" if is_out_of_memory else end.result,
-        times=len(list(alike)),
+        times=len(list(takewhile(lambda one: one.manner == run.manner, reversed(runs)))),
         errors=run.errors,
         has_loaded=run.has_loaded,
         is_restarted=is_restarted,
@@ -201,7 +206,7 @@ def parse(output: str) -> Ending | None:
         memory_limit=min(map(int, limits), default=0),
         start_timeout=values.get("TimeoutStartUSec", ""),
         open_files=int(open_files) if open_files.isdecimal() else 0,
-        denied=tuple(f"{path} ({access})" for path, (_, access, is_shown) in denied.items() if is_shown),
+        denied=tuple(f"{path} ({access})" for path, (_, access) in denied.items() if access and not corrected),
     )
 
 
@@ -241,7 +246,8 @@ def _split(events: list[tuple[float, str, str]]) -> list[_Run]:
         run, is_ready, is_refused = runs[-1], text.startswith("Started "), bool(_NOT_EXECUTED.search(text))
         if (
             is_refused
-            or text.startswith(("Starting ", "start"))
+            or text.startswith("Starting ")
+            or text.strip() == "start"
             or (is_ready and (run.is_ready or run.end or not run.began))
         ):
             early = run.lines if source == "engine" and not run.began else []
@@ -253,10 +259,11 @@ def _split(events: list[tuple[float, str, str]]) -> list[_Run]:
     return [run for run in runs if run.began or run.end]
 
 
-def _find_denied(errors: tuple[str, ...], lines: list[str]) -> dict[str, tuple[float, str, bool]]:
-    """Return the paths that the errors name and their parents: when each changed, its owner and mode, and if to show it.
+def _find_denied(errors: tuple[str, ...], lines: list[str], user: str) -> dict[str, tuple[float, str]]:
+    """Return the paths that the errors name and their parents: when each changed, and its owner and mode.
 
-    Paths are matched by their last part, because a container has others than its host.
+    The latter are empty for a parent that `user` can enter. Paths are matched by their last part, because a container has
+    others than its host.
     """
     named = [path for one in errors if "permission denied" in one.lower() for path in re.findall(r"/[^\s:\",]+", one)]
     known = {found[4]: found for line in lines if (found := re.match(r"path ([\d.]+) (\S+) ([0-7]+) (.+)", line))}
@@ -265,8 +272,12 @@ def _find_denied(errors: tuple[str, ...], lines: list[str]) -> dict[str, tuple[f
         matches = ([one for one in known if posixpath.basename(one) == part] for part in parts)
         found_paths = next(filter(None, matches), [])
         targets += [one for one in found_paths if one.endswith("/".join(parts[::-1]))] or found_paths[-1:]
+
+    def is_closed(owner: str, mode: str) -> bool:
+        return not int(mode, 8) & (0o100 if owner.startswith(f"{user}:") else 0o001)
+
     return {
-        path: (float(one[1]), f"owner {one[2]}, mode {one[3]}", path in targets or not int(one[3], 8) & 1)
+        path: (float(one[1]), f"owner {one[2]}, mode {one[3]}" if path in targets or is_closed(one[2], one[3]) else "")
         for path, one in known.items()
         if any(f"{target}/".startswith(f"{path}/") for target in targets)
     }
