@@ -95,7 +95,7 @@ def test_correct_owner(host: Host) -> None:
 def test_start_members(cluster: Cluster) -> None:
     """The member with the newest WAL starts first. A voter without data is fenced, because it would elect anyone.
 
-    If a member exits again, the run stops and shows why. Replacing that member needs another confirmation.
+    If a member exits again, the run starts a copy of its data in the sandbox, and stops to show what is at fault.
     """
     starter, found = Starter(cluster), cluster.diagnosis
     with precondition("every host that does not keep its data is fenced", after=30):

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from requorum.changes.base import ChangeFailedError, quote
 from requorum.etcd.storage.expected_state import WITH_LEASES
 from requorum.facts.deployment.runtime import ETCD, FIND
+from requorum.facts.machine.disk import MEASURE
 
 SECONDS = 60
 """How long a sandbox etcd may run, apart from the time to load its database."""
@@ -132,6 +133,7 @@ which nothing else trusts and which is removed with it.
 
 
 _CP = "cp --reflink=auto --sparse=always"
+_SPARE = 256 << 20
 
 
 def failure(reason: str) -> ChangeFailedError:
@@ -159,6 +161,17 @@ export uid gid etcd etcdctl
 trap clean EXIT
 trap 'exit 1' HUP INT TERM
 mkdir -p "$(dirname "$scratch")" && mkdir -m 0700 "$scratch" && mkdir -p "$scratch"/data/member/{{snap,wal}} || return 1"""
+
+
+def require_room(disk: str, database: int) -> str:
+    """Return shell code that protects the host's own services from a sandbox with `disk` bytes, a shell expression.
+
+    It fails if the disk is short, or the memory for a `database` of that size. The kernel would kill the sandbox first.
+    """
+    return f"""{MEASURE}
+measure "$scratch" && ((free >= {disk} + {_SPARE})) || {{ echo "too little disk space for a sandbox" >&2; return 1; }}
+((memory < 0 || memory >= {database // 4 + _SPARE})) || {{ echo "too little memory for a sandbox" >&2; return 1; }}
+echo 1000 > /proc/self/oom_score_adj"""
 
 
 def copy(snap: str, wal: str, database: str = "", to: str = "$scratch/data") -> str:

@@ -9,12 +9,10 @@ from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
 from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import MEASURE
 from requorum.facts.state.key_pages import PAGES
 
 _PEER = "http://127.0.0.1:2380"
 _ALONE = f"--name scratch --initial-cluster scratch={_PEER} --initial-advertise-peer-urls {_PEER}"
-_SPARE = 256 << 20
 
 _CTL = f"""
 ctl() (
@@ -89,21 +87,15 @@ def checksum_query(db: Db) -> str:
 
 
 def hash_script(facts: HostFacts, database: str, db: Db, scratch: str, query: str) -> str:
-    """Return the script that runs a query on a copy of `database`, whose summary is `db`. The file is only read.
-
-    The member on this host must not suffer. So the script fails if the disk or the memory is short, and the kernel would
-    kill the sandbox first.
-    """
-    version, disk, memory = facts.machine.etcd_version, db.size * 5 // 4 + _SPARE, db.size // 4 + _SPARE
+    """Return the script that runs a query on a copy of `database`, whose summary is `db`. The file is only read."""
+    version = facts.machine.etcd_version
     query = f"ctl get requorum/probe > /dev/null || return  # waits for the election\n{query}"
     return f"""#: hash a copy of the database in a sandbox, and remove it
-{define_functions(version)}{MEASURE}
+{define_functions(version)}
 hash_copy() {{
 {sandbox.prepare(quote(scratch), quote(database), version, int(progress.seconds_for(db.size, base=0)))}
 cat > "$scratch/bounds" || return 1
-measure "$scratch" && ((free >= {disk})) || {{ echo "too little disk space for a sandbox" >&2; return 1; }}
-((memory < 0 || memory >= {memory})) || {{ echo "too little memory for a sandbox" >&2; return 1; }}
-echo 1000 > /proc/self/oom_score_adj
+{sandbox.require_room(str(db.size * 5 // 4), db.size)}
 {restore(database)}
 {answer(query, auth_enabled=db.auth_enabled)}
 }}

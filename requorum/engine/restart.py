@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from requorum import operations
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.changes.restart import EXITED
+from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.hosts import check_not_forced
 from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.survey.leaderless import probe_members
+from requorum.engine.survey.trial import try_copies
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
@@ -39,7 +41,7 @@ class Starter:
         The others can still form a quorum. They are left stopped if a host is missing: it may have been emptied, and
         would then vote for a member that is behind.
         """
-        problems: list[Problem] = []
+        exits: dict[str, str] = {}
         for etcd in self.members:
             if etcd.surveyed.hung_process:
                 executor.apply(operations.etcd.stop(etcd.surveyed))
@@ -49,12 +51,12 @@ class Starter:
                 executor.apply(operations.etcd.restore_wal_for_rejoin(facts))
             executor.apply(operations.etcd.clear_force_and_fence(facts))
             if self.clears_force(etcd) and (forced := check_not_forced(etcd.read_facts("unit", "process"))):
-                return [*problems, *forced]
+                return [*self._explain(executor, exits), *forced]
             executor.attempt(operations.etcd.start_without_quorum(facts))  # If this fails, the wait finds out why.
-            problems += self._wait(executor, etcd, serves=False)
-            if problems and self._cluster.diagnosis.missing:
+            exits |= self._wait(executor, etcd, serves=False)
+            if exits and self._cluster.diagnosis.missing:
                 break
-        return problems
+        return self._explain(executor, exits)
 
     def await_quorum(self, executor: Executor) -> list[Problem]:
         """Wait until the started members and the survivor serve, and return why they do not."""
@@ -63,10 +65,10 @@ class Starter:
             if name in self._without:
                 continue
             try:
-                problems = self._wait(executor, self._cluster.member(name), serves=True)
+                problems = self._explain(executor, self._wait(executor, self._cluster.member(name), serves=True))
             except ChangeStoppedError:  # It may lack a quorum because another member has exited since its start.
-                problems = [one for etcd in self.members for one in self._wait(executor, etcd, serves=False)]
-                problems = problems or self._explain_timeout(executor)
+                exits = dict(one for etcd in self.members for one in self._wait(executor, etcd, serves=False).items())
+                problems = self._explain(executor, exits) or self._explain_timeout(executor)
                 if not problems:
                     raise
             if problems:
@@ -88,15 +90,26 @@ class Starter:
         """Return why running members do not serve. Without an outside cause, record that starting them has not helped."""
         hosts = self._probe()
         failed = [facts for facts in hosts if not facts.api.is_healthy]
-        if problems := check_running(failed, hosts):
-            return problems
-        for facts in (facts for facts in failed if facts.name in self._started_at):
-            reason = describe_failure(facts)
-            executor.apply(operations.restart.record_exit(facts, reason))
-            problems.append(exit_problem(facts, reason))
-        return problems
+        reasons = {facts.name: describe_failure(facts) for facts in failed if facts.name in self._started_at}
+        return check_running(failed, hosts) or self._explain(executor, reasons, have_exited=False)
 
-    def _wait(self, executor: Executor, etcd: EtcdMember, *, serves: bool) -> list[Problem]:
+    def _explain(self, executor: Executor, reasons: Mapping[str, str], *, have_exited: bool = True) -> list[Problem]:
+        """Record why these hosts' members have failed, and find out whether their data is the cause."""
+        surveyor, found, hosts = self._cluster.run.surveyor, self._cluster.diagnosis, []
+        for name, reason in reasons.items():
+            surveyor.trials.clear()  # An image's etcd may not have been available to an earlier trial.
+            facts = self._cluster.member(name).read_facts("mark", "conf", "unit", "process", "api", "machine")
+            executor.apply(operations.restart.record_exit(facts, reason))
+            hosts.append(surveyor.with_data(facts) if have_exited else facts)
+        running = [name for name in found.members if name not in reasons or not have_exited]
+        force = Decisions(survivor=running[0] if running and len(found.members) > 1 else "")
+        return [
+            exit_problem(facts, force if found.down else Decisions(replace=(name,)), reasons[name])
+            for name, facts in try_copies(surveyor, hosts).items()
+        ]
+
+    def _wait(self, executor: Executor, etcd: EtcdMember, *, serves: bool) -> dict[str, str]:
+        """Wait for a member. If this run has started it and it has exited, return the reason under the host's name."""
         since = self._started_at.get(etcd.name, int(etcd.surveyed.machine.clock))
         try:
             executor.apply(operations.restart.await_member(etcd.surveyed, since, serves=serves))
@@ -104,10 +117,8 @@ class Starter:
             reason, has_exited, _ = stopped.found.removeprefix("exit 1: ").partition(f"\n{EXITED}")
             if not has_exited or etcd.name not in self._started_at:
                 raise
-            facts = etcd.read_facts("mark", "conf")
-            executor.apply(operations.restart.record_exit(facts, reason))
-            return [exit_problem(facts, reason, is_data_at_fault=self._cluster.run.surveyor.crash(facts) is not None)]
-        return []
+            return {etcd.name: reason}
+        return {}
 
     def check_member_list(self) -> list[Problem]:
         """Return a problem if the new quorum has committed a membership change that the diagnosis did not count on."""

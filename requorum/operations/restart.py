@@ -28,11 +28,13 @@ def await_member(facts: HostFacts, since: int, *, serves: bool) -> list[Change]:
 
 
 def record_exit(facts: HostFacts, reason: str) -> list[Change]:
-    """Record in the host's marker why etcd has exited, so that no run repeats that start."""
+    """Record in the host's marker why etcd has exited, so that later runs know that a start has been tried."""
     if facts.marker is None:
         return []
     repairs = tuple(
-        replace(work, details=(*work.details, (exit_key(facts), reason))) if work.name == START else work
+        replace(work, details=tuple({**dict(work.details), exit_key(facts): reason}.items()))
+        if work.name == START
+        else work
         for work in facts.marker.repairs
     )
     return marker.write_marker(facts, replace(facts.marker, repairs=repairs))

@@ -22,6 +22,7 @@ from requorum.problems import Problem
 from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import Procedures
+from requorum.procedures.start import StartRepair
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -44,6 +45,8 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
     for procedure in Procedures(run).all:
         procedure.prepare()
     notes = _survey_until_settled(run, may_go_ahead)
+    if _may_use_sandbox(run) and StartRepair(run).try_copies():
+        run.adopt(give_verdict(run))
     verdict = give_verdict(run) if _try_out(run) else run.current_diagnosis
     for platform in run.platforms:
         if (state := platform.read_local(run)) is not None:
@@ -68,11 +71,15 @@ def _survey_until_settled(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
         time.sleep(0.5)
 
 
-def _try_out(run: Run) -> bool:
-    """Let the procedures work on copies, and return whether the verdict is out of date."""
+def _may_use_sandbox(run: Run) -> bool:
     # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
     may_lock = run.lock is not None and not locks.holders(run) and not check_reports(run)
-    if run.mode != "recovery" or not may_lock or not run.acts:
+    return run.mode == "recovery" and may_lock
+
+
+def _try_out(run: Run) -> bool:
+    """Let the procedures work on copies, and return whether the verdict is out of date."""
+    if not run.acts or not _may_use_sandbox(run):
         return False
     results = [procedure.try_out() for procedure in Procedures(run).all]
     return any(results)

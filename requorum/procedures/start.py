@@ -7,8 +7,18 @@ from dataclasses import replace
 
 from requorum.diagnosis.preflight.requirements import check_user_access
 from requorum.diagnosis.preflight.start_failures import check_ownership
-from requorum.diagnosis.preflight.stopped import PERMISSIONS, START, has_wrong_owner, is_stopped
+from requorum.diagnosis.preflight.stopped import (
+    EXITS,
+    PERMISSIONS,
+    START,
+    has_wrong_owner,
+    is_exiting,
+    is_failing_now,
+    is_stopped,
+)
 from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine import locks
+from requorum.engine.survey.trial import try_copies
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
@@ -42,8 +52,22 @@ class StartRepair(Repair):
         if self.may_begin:
             stopped = (name for name in found.to_start if is_stopped(self.run.reached[name]))
             hosts = {*hosts, *stopped, *with_wrong_owner(found, self.run.reached)} - set(found.others)
+            skips_start = self.run.inventory.decisions.survivor or any(one.code == EXITS for one in found.problems)
+            if skips_start and any(map(is_failing_now, self.run.reached.values())):
+                found = replace(found, settling=True)  # The cause may have gone a moment ago.
         work = replace(work, hosts=tuple(name for name in self.run.inventory.host_names if name in hosts))
         return replace(found, repairs=(*found.repairs, work)) if work.hosts else found
+
+    def try_copies(self) -> bool:
+        """Start a copy of each failed member that keeps its data, to learn if that is the cause. Return whether there was one."""
+        run, found = self.run, self.run.current_diagnosis
+        kept = {*found.members, *found.to_start, *(one.host for one in found.problems if one.code == EXITS)}
+        failed = [facts for name, facts in run.reached.items() if name in kept and is_exiting(facts)]
+        if not failed or not self.may_begin:
+            return False
+        locks.lock_all_hosts(run)
+        run.survey = {**run.survey, **try_copies(run.surveyor, failed)}
+        return True
 
     def conclude(self, found: Diagnosis) -> Diagnosis:
         """Say what an abort leaves. Stopping a member again could cost the cluster its quorum."""

@@ -154,6 +154,30 @@ def test_start_behind_a_firewall_shows_who_reaches_whom(lab3: Lab) -> None:
 
 
 @pytest.mark.full
+def test_wrapper_that_exits_silently_is_not_blamed_on_the_data(lab3: Lab) -> None:
+    """A fake launcher exits without a message for as long as a file is next to the old data."""
+    writes, flaw = healthy_with_writes(lab3), "/var/lib/etcd/member/old"
+    wrapper = f"#!/bin/sh\n[ -e {flaw} ] && exit 3\nexec /usr/bin/etcd\n"
+    stop(lab3, LOST)
+    for host in LOST:
+        lab3.run(host, f"install -o etcd /dev/null {flaw}; mkdir -p /etc/systemd/system/etcd.service.d")
+        put(lab3, host, "/usr/local/bin/wrapper", wrapper, mode="0755")
+        unit = "[Service]\nExecStart=\nExecStart=/usr/local/bin/wrapper\nRestart=no\n"
+        put(lab3, host, "/etc/systemd/system/etcd.service.d/exit.conf", unit)
+        lab3.run(host, "systemctl daemon-reload")
+    says = ["exited with status 3", "the cause is outside the data", "--survivor etcd-0"]
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
+    lab3.run("etcd-1", f"rm {flaw}")
+    says = ["the cause is outside the data", "--replace etcd-2"]
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says[:1])
+    lab3.wait_healthy(["etcd-0", "etcd-1"])
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="degraded", says=says)
+    assert_outcome(run(lab3, "--replace", "etcd-2.example.com"), exit=0, outcome="recovered", verdict="degraded")
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+@pytest.mark.full
 def test_survivor_is_forced_after_a_start_that_has_not_helped(lab3: Lab) -> None:
     """A fake launcher exits without a message for as long as the old data is in place."""
     writes = healthy_with_writes(lab3)
@@ -165,8 +189,8 @@ def test_survivor_is_forced_after_a_start_that_has_not_helped(lab3: Lab) -> None
         unit = "[Service]\nExecStartPre=/usr/bin/test ! -e /var/lib/etcd/member/old\n"
         put(lab3, host, "/etc/systemd/system/etcd.service.d/exit.conf", unit)
         lab3.run(host, "systemctl daemon-reload")
-    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=["Rerun to see that plan."])
-    assert_outcome(run(lab3), exit=6, outcome="refused", verdict="restartable", says=["--survivor etcd-0"])
+    says = ["the cause is outside the data", "--survivor etcd-0"]
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
     done = run(lab3, "--survivor", "etcd-0.example.com", "--accept-loss")
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert_cluster_complete(lab3, writes)

@@ -14,7 +14,6 @@ from requorum.diagnosis.assessment.histories import has_history, identity, is_da
 from requorum.diagnosis.assessment.means import HISTORIES, REPLACE, Means, recorded_details
 from requorum.diagnosis.assessment.origins import is_blank
 from requorum.diagnosis.assessment.selection import Selection, select_history
-from requorum.diagnosis.preflight.stopped import has_failed_start
 from requorum.diagnosis.restores import find_superseded
 from requorum.diagnosis.verdict.lineage import first_difference, own_id
 from requorum.diagnosis.verdict.survivor import Candidate
@@ -28,7 +27,6 @@ from requorum.inventory import Inventory
 
 REQUESTED = "It was named with `--replace`."
 CRASHES = "etcd crashes on its data."
-START_FAILED = "Starting it has not helped, and no cause outside etcd was found."
 UNREADABLE = "Its data is damaged."
 DAMAGED_MAY_HAVE_MORE = "Its data is damaged, and may include writes that the members that stay lack."
 BOOTSTRAPPED = "Its data is gone, and it has bootstrapped another cluster."
@@ -182,8 +180,6 @@ def _find_fault(
     # If peers contradict the newest data, it is they who may be wrong.
     if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):
         return CRASHES
-    if healthy and has_failed_start(facts, current):
-        return START_FAILED
     return REQUESTED if host.replace else rejection
 
 

@@ -1,12 +1,17 @@
-"""Judge members that have data and do not serve: whether a start can help, and what outside etcd prevents it."""
+"""Judge members that have data and do not serve: whether a start can help, and what outside etcd prevents it.
+
+Invariant: a failed start is no evidence against the data; only `DataDir.crash` and `DataDir.error` are. An earlier failure
+prevents a start only while its cause is known to be still there.
+"""
 
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Sequence
 
-from requorum import invocation
-from requorum.decisions import Decisions
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.ending import causes_of, describe_ending, remedy_for
 from requorum.diagnosis.preflight.links import check_links
 from requorum.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
 from requorum.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
@@ -15,12 +20,19 @@ from requorum.etcd.config.editable import checksums
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.activity import State
 from requorum.facts.marker import RepairWork
-from requorum.facts.state.service_log import has_outside_cause
 from requorum.problems import Problem
 
 START = "start"
 """The name of the repair in markers."""
 PERMISSIONS = "data-permissions"
+EXITS = "member-exits"
+
+_MOMENT_SECONDS = 15
+"""The survey is repeated for this long, so a failure that is still this recent has happened during the run."""
+_WAITING_SECONDS = 10
+"""An etcd that has run for this long may have been ended only because it had no quorum."""
+_REJECTED = re.compile(r"(?:not defined:|for flag|for|flags\b.*?) (?:--?|ETCD_)([A-Za-z][\w-]+)")
+"""Matches the name of a setting that etcd rejects before it looks at anything else."""
 
 
 def has_wrong_owner(facts: HostFacts) -> bool:
@@ -45,14 +57,58 @@ def is_to_start(facts: HostFacts) -> bool:
 def check_startable(facts: HostFacts) -> list[Problem]:
     """Return why a start would fail even after the owner and mode of the data are corrected."""
     causes = [problem for problem in down_reasons(facts) if problem.code != PERMISSIONS]
-    causes += [*check_not_masked(facts), *check_user_access(facts, creates_wal=False)]
-    reason = _recorded_failure(facts)
-    return causes or ([exit_problem(facts, reason)] if has_outside_cause(reason) else [])
+    return [*causes, *check_not_masked(facts), *check_user_access(facts, creates_wal=False)]
 
 
-def has_failed_start(facts: HostFacts, hosts: Sequence[HostFacts]) -> bool:
-    """Return whether a start has not helped and nothing outside etcd explains that, so that the next action is due."""
-    return bool(_recorded_failure(facts)) and not check_startable(facts) and not check_running([facts], hosts)
+def has_failed(facts: HostFacts) -> bool:
+    """Return whether etcd has failed with its present settings, for a reason that the diagnosis cannot name or repair."""
+    is_failing = bool(_recorded_failure(facts)) or is_crash_looping(facts) or _rejects_setting(facts)
+    is_corrected = has_wrong_owner(facts) or facts.certificates.renewed or facts.move or facts.is_disturbed
+    is_corrected = is_corrected or facts.unit.forced or facts.unit.forces
+    return is_failing and not (facts.api.is_healthy or is_corrected or check_startable(facts))
+
+
+def is_exiting(facts: HostFacts) -> bool:
+    """Return whether etcd has failed by exiting. One that keeps running has loaded its data."""
+    return has_failed(facts) and (is_stopped(facts) or is_crash_looping(facts))
+
+
+def is_crash_looping(facts: HostFacts) -> bool:
+    """Return whether etcd's last runs have all failed in one way that its peers cannot have caused."""
+    ending = facts.ending
+    if ending is None or ending.changed or ending.times < 2 or "permanently removed" in "".join(ending.errors):
+        return False
+    return not ending.has_loaded or bool(causes_of(facts))
+
+
+def is_failing_now(facts: HostFacts) -> bool:
+    """Return whether a crash loop is going on. Its cause may have gone if the last failure was a while ago."""
+    ending = facts.ending
+    return ending is not None and is_crash_looping(facts) and facts.machine.clock - ending.at < _MOMENT_SECONDS
+
+
+def _rejects_setting(facts: HostFacts) -> bool:
+    errors = facts.ending.errors if facts.ending and not facts.ending.changed else ()
+    names = (name.lower().replace("_", "-") for line in errors for name in _REJECTED.findall(line))
+    return any(facts.has_flag(name) or name in facts.conf.settings for name in names)
+
+
+def is_start_futile(facts: HostFacts, *, may_lack_quorum: bool = False) -> bool:
+    """Return whether etcd would fail again. With `may_lack_quorum`, this run gives it a quorum that it has not had."""
+    if facts.ending is None or not has_failed(facts) or (facts.data and facts.data.crash):
+        return False
+    causes = causes_of(facts)
+    is_explained = any(cause.is_confirmed and cause.kind != "timeout" for cause in causes)
+    if may_lack_quorum and facts.ending.seconds >= _WAITING_SECONDS and not is_explained:
+        return False
+    # A trial may work only after a run has extracted an image's etcd, so such a member is started once.
+    is_untested = facts.data and facts.data.trial and facts.data.trial.obstacle and not _recorded_failure(facts)
+    return _rejects_setting(facts) or (is_failing_now(facts) and bool(causes or not is_untested))
+
+
+def has_start_failed(facts: HostFacts) -> bool:
+    """Return whether Requorum has started etcd in vain, or knows that it would be."""
+    return is_start_futile(facts, may_lack_quorum=True) or (bool(_recorded_failure(facts)) and has_failed(facts))
 
 
 def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> list[Problem]:
@@ -74,7 +130,8 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
 def describe_failure(facts: HostFacts) -> str:
     """Return what is known about a member that does not serve, with the last distinct errors of its service log."""
     if is_stopped(facts):
-        return lines("etcd is hung." if facts.hung_process else facts.unit.state_sentence, _recorded_failure(facts))
+        state = "etcd is hung." if facts.hung_process else facts.unit.state_sentence
+        return lines(state, describe_ending(facts) or _recorded_failure(facts))
     errors = facts.activity.errors if facts.activity else ()
     return lines("etcd is running but does not serve." + " Its last errors are:" * bool(errors), *map(command, errors))
 
@@ -93,16 +150,23 @@ def exit_key(facts: HostFacts) -> str:
     return f"exited {facts.name} {hashlib.sha256(repr(inputs).encode()).hexdigest()[:12]}"
 
 
-def exit_problem(facts: HostFacts, reason: str, *, is_data_at_fault: bool = False) -> Problem:
-    """Return the problem that a member does not serve after Requorum started it. `reason` comes from its service log."""
-    summary = lines(
-        "Requorum has started etcd once, without success. Another start would fail in the same way.", reason
-    )
-    remedy = "The member has to be replaced, or the cluster rebuilt. Rerun to see that plan."
-    if has_outside_cause(reason) and not is_data_at_fault:
-        remedy = lines(
-            "If that error is in etcd's settings or version, correct it and rerun.",
-            f"If it is elsewhere on the host, correct it, end this repair with {invocation.name('abort')}, and rerun.",
-            f"To replace the member instead, {rerun_with(Decisions(replace=(facts.name,)))}.",
-        )
-    return Problem("member-exits", facts.name, summary, remedy)
+def exit_problem(facts: HostFacts, instead: Decisions = UNDECIDED, reason: str = "") -> Problem:
+    """Return the problem that etcd fails, and whether its data is the cause.
+
+    Args:
+        instead: The flags with which the operator can do without this member. They are mentioned, and not recommended.
+        reason: What a failed start has shown, in case the supervisor and the service log do not tell how etcd ended.
+    """
+    ended, data = describe_ending(facts) or reason or describe_failure(facts), facts.data
+    if data and (data.crash or (data.error and not data.unread and not data.busy)):
+        summary = lines(ended, f"Its data is at fault: {data.crash.message if data.crash else data.error}")
+        remedy = "The member has to be replaced, or the cluster rebuilt. Rerun to see that plan."
+        return Problem(EXITS, facts.name, summary, remedy)
+    finding = "Nothing shows that its data is at fault."
+    if data and data.trial and data.trial.has_started:
+        finding = "A copy of its data starts in a sandbox, so the cause is outside the data."
+    elif data and data.trial:
+        finding += f" A copy could not be tested: {data.trial.obstacle.removesuffix('.')}."
+    other_way = f"If you cannot, and want to do without this member's data, {rerun_with(instead)}."
+    remedy = lines(remedy_for(facts), "Then rerun this command.", other_way if instead != UNDECIDED else "")
+    return Problem(EXITS, facts.name, lines(ended, finding), remedy)

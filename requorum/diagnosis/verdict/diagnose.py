@@ -406,7 +406,7 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
         proof += ("Starting members does not lead to a quorum with the selected survivor, so it has to be forced.",)
     else:
         proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
-    choice = choose_survivor(hosts.inventory, hosts.candidates, restart.forceable_hosts(outage))
+    choice = choose_survivor(hosts.inventory, hosts.candidates, outage.intact | outage.half_forced)
     proof += choice.evidence
     if choice.survivor is None:
         return _unproven(proof, choice.problems)
@@ -428,7 +428,7 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
             for f in outage.emptied
             if f.name not in hosts.having(Standing.APART)
         ),
-    )
+    ).refused(restart.check_survivor_starts(choice.survivor.name, hosts))
 
 
 def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:

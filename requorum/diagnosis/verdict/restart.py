@@ -18,7 +18,11 @@ from requorum.diagnosis.preflight.stopped import (
     check_running,
     check_startable,
     describe_failure,
-    has_failed_start,
+    exit_problem,
+    has_failed,
+    has_start_failed,
+    is_exiting,
+    is_start_futile,
     is_stopped,
     is_to_start,
     recorded_start,
@@ -75,12 +79,15 @@ def plan_restart(outage: Outage) -> Restart | None:
     stopped = [facts for facts in in_order if is_to_start(facts)]
     if not stopped or len(members) < outage.quorum or not _has_named_data(hosts, members):
         return None
+    if hosts.inventory.decisions.survivor and len(members) - sum(map(has_start_failed, in_order)) < outage.quorum:
+        return None
     unknown = outage.having(MemberState.UNKNOWN)
     staying = {*kept, *(voter.member.id for voter in unknown)}
     removals = tuple(member for member in listed.members if member.id not in staying)
     others = {facts.name for facts in hosts.reached} - keeping
     joiners = {name for name in others if may_join(inventory, name)} | (keeping - members)
     problems = [problem for facts in stopped for problem in check_startable(facts)]
+    problems += _check_starts_help(outage, in_order)
     problems += [problem for facts in in_order if facts not in stopped for problem in check_certificates(facts)]
     if removals or joiners or not _are_down(unknown, outage.survey):
         problems += [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
@@ -111,28 +118,51 @@ def check_forceable(outage: Outage) -> list[Problem]:
         causes += [problem for facts in startable for problem in check_startable(facts)]
         return [*causes, Problem("members-stopped", "", summary, f"Do not force a new cluster. {_NOT_IN_THIS_RUN}")]
     causes += [problem for facts in startable if not is_stopped(facts) for problem in down_reasons(facts)]
+    failed = [] if hosts.inventory.decisions.survivor else [facts for facts in intact if has_failed(facts)]
+    if exiting := [facts for facts in failed if is_exiting(facts) or not causes]:
+        causes = [problem for problem in causes if problem.host not in {facts.name for facts in exiting}]
+        return [*(exit_problem(facts, _force_instead(outage)) for facts in exiting), *causes]
     if causes or named:
         return causes
-    best = next((c.name for c in hosts.candidates if c.name in forceable_hosts(outage) and not c.refusal), "")
-    force = Decisions(survivor=best)
-    action = f"To force a new cluster, {rerun_with(force)}." if best else f"Salvage the data:\n{salvage_command()}"
+    force = _force_instead(outage)
+    action = f"To force a new cluster, {rerun_with(force)}."
+    if not force.survivor:
+        action = f"Salvage the data:\n{salvage_command()}"
     return [Problem("members-stopped", "", summary, f"No cause outside etcd was found. {action}", force)]
 
 
-def forceable_hosts(outage: Outage) -> frozenset[str]:
-    """Return the hosts that may be the survivor. One on which etcd has exited again counts only if it is named."""
-    current, named = outage.hosts.current, outage.hosts.inventory.etcd.survivor
-    exiting = {f.name for f in current if f.name != named and is_stopped(f) and has_failed_start(f, current)}
-    return (outage.intact | outage.half_forced) - exiting
+def check_survivor_starts(name: str, hosts: Hosts) -> list[Problem]:
+    """Return a problem if the forced start would fail as the last start has. `--survivor` overrules that."""
+    unnamed = (facts for facts in hosts.current if facts.name == name != hosts.inventory.decisions.survivor)
+    return [exit_problem(facts) for facts in unnamed if is_start_futile(facts, may_lack_quorum=True)]
+
+
+def _check_starts_help(outage: Outage, members: list[HostFacts]) -> list[Problem]:
+    """Return the members that would fail again, unless the others can end the outage without them."""
+    starts_others = any(is_to_start(facts) and not is_start_futile(facts) for facts in members)
+    futile = [facts for facts in members if is_start_futile(facts, may_lack_quorum=starts_others)]
+    is_hopeless = len(members) - len(futile) < outage.quorum
+    return [exit_problem(facts, _force_instead(outage)) for facts in futile if is_hopeless]
+
+
+def _force_instead(outage: Outage) -> Decisions:
+    """Return the flag that forces the best member on which etcd keeps running; none if there is no such member."""
+    running = (outage.intact | outage.half_forced) - {f.name for f in outage.hosts.current if is_exiting(f)}
+    best = (one.name for one in outage.hosts.candidates if one.name in running and not one.refusal)
+    return Decisions(survivor=next(best, ""))
 
 
 def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
+    """Return why a member that has its data is not started next to a quorum."""
+    replace = Decisions(replace=(facts.name,))
     if is_to_start(facts):
-        return check_startable(facts)
+        return [exit_problem(facts, replace)] if is_start_futile(facts) else check_startable(facts)
     summary = f"Its member does not respond, but it has its data. {describe_failure(facts)}"
     if is_stopped(facts):
         return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
-    causes, replace = [*down_reasons(facts), *check_running([facts], hosts.current)], Decisions(replace=(facts.name,))
+    causes = [*down_reasons(facts), *check_running([facts], hosts.current)]
+    if is_exiting(facts) or (has_failed(facts) and not causes):
+        return [exit_problem(facts, replace)]
     remedy = f"No cause outside etcd was found. To replace the member, {rerun_with(replace)}."
     return causes or [Problem("member-stopped", facts.name, summary, remedy, replace)]
 
@@ -206,7 +236,6 @@ def _find_startable(outage: Outage) -> dict[int, HostFacts]:
         if (facts := voter.facts)
         and expected_host(voter.member, hosts.inventory) in ("", facts.name)
         and can_follow(facts, voter.member, listed, written=True)
-        and not (is_stopped(facts) and has_failed_start(facts, hosts.current))
     }
 
 

@@ -27,7 +27,7 @@ from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
+from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.facts import client_host, marker
 from requorum.facts.client_host import ClientHostFacts
@@ -138,6 +138,8 @@ class Surveyor:
     """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
     hints: Mapping[str, Hints] = field(default_factory=dict)
     """What the inventory says about each host's deployment."""
+    trials: dict[tuple[str, int | None], Trial] = field(default_factory=dict)
+    """How a copy of each failing member's data has started in this run, by host and member ID."""
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
     _projects: set[Project] = field(default_factory=set, init=False, repr=False, compare=False)
     """The Compose projects of the hosts that were surveyed."""
@@ -207,7 +209,7 @@ class Surveyor:
         if self._skips_writes(facts):
             facts = replace(facts, api=replace(facts.api, linear=False, error="it serves reads, but applies no write"))
         if _is_unhealthy_member(facts):
-            return self._with_data(facts)
+            return self.with_data(facts)
         return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
 
     def _skips_writes(self, facts: HostFacts) -> bool:
@@ -371,17 +373,23 @@ class Surveyor:
             return facts
         return fresh if fresh.api.is_healthy else facts
 
-    def _with_data(self, facts: HostFacts) -> HostFacts:
+    def with_data(self, facts: HostFacts) -> HostFacts:
+        """Return the facts of a member that does not serve, with its data and what its service log says."""
         with ThreadPoolExecutor(max_workers=4) as pool:  # in parallel, because a container's log is slow to read
             lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
             observed, ended = pool.submit(self._activity, facts), pool.submit(self.ending, facts)
             data = self.data(facts)
         facts = replace(facts, activity=observed.result(), ending=ended.result())
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
-            data = replace(data, crash=data.crash or crashed.result())
+            data = self.with_trial(facts.name, replace(data, crash=data.crash or crashed.result()))
         if (at := lost.result()) is not None:
             self.leaders_lost[facts.name, data.last] = at
         return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))
+
+    def with_trial(self, name: str, data: DataDir) -> DataDir:
+        """Return a host's data with the result of its trial, if there has been one."""
+        trial = self.trials.get((name, data.node_id))
+        return replace(data, trial=trial, crash=data.crash or trial.crash) if trial else data
 
     def _with_db_only_revision(self, facts: HostFacts) -> HostFacts:
         """Add the revision of a database that has no WAL. A damaged one counts as empty: nothing can be recovered from it."""

@@ -33,6 +33,16 @@ class Crash:
 
 
 @dataclass(frozen=True, slots=True)
+class Trial:
+    """The result of starting etcd on a copy of the data. Exactly one field is set."""
+
+    has_started: bool = False
+    crash: Crash | None = None
+    obstacle: str = ""
+    """Why the trial proves nothing, as a clause."""
+
+
+@dataclass(frozen=True, slots=True)
 class DataDir:
     """What is known about a member from its data directory."""
 
@@ -78,6 +88,8 @@ class DataDir:
     """The WAL accounts for all of the data, and contains only what an empty Kubernetes control plane writes by itself."""
     crash: Crash | None = None
     """Set if etcd crashes on this data, even if it could be read."""
+    trial: Trial | None = None
+    """Set if a recovery has started a copy, because etcd fails and nothing else shows whether the data is the cause."""
 
     @property
     def is_damaged(self) -> bool:

@@ -56,12 +56,10 @@ _CONTRADICTED = re.compile(
 )
 _OTHER_CAUSE = re.compile(
     r"permission denied|not permitted|no space left|quota exceeded|read-only file system|too many open files"
-    r"|allocate memory|out of memory|already locked"
+    r"|allocate memory|out of memory|already locked|downgrade"
 )
-_ENVIRONMENT = re.compile(
-    r"verify(ing)? flags|flag provided|invalid (boolean )?value|conflicting environment| --[a-z]+-|listen tcp|no such host"
-    r"|x509|tls: |\.(crt|key|pem)\b|Failed at step |docker: Error|[Dd]ependency failed|oom-kill|flocked|input/output error"
-)
+_IN_RAFT = re.compile(r"/raft(/v3)?\.\(")
+"""Matches a stack frame of the Raft library, which panics if a peer's message contradicts the member's log."""
 _BAD_ACCESS = re.compile(r"panic: runtime error|fatal error: fault")
 _FRAME = re.compile(r"(?!runtime[./]|panic\()[\w./-]+\.[\w(*).]+\(.*\)$")
 _SLACK_SECONDS = 1
@@ -84,14 +82,15 @@ def parse_crash(output: str) -> Crash | None:
         return None
     for text in said:
         is_damaged = bool(_DAMAGE.search(text) or (_BAD_ACCESS.match(text) and _is_in_bbolt(after)))
-        if is_damaged or _CONTRADICTED.search(text):
-            return Crash("".join(filter(str.isprintable, text))[:200], is_damaged)
+        if is_damaged or _CONTRADICTED.search(text) or any(map(_IN_RAFT.search, after)):
+            return Crash(_shortened(text), is_damaged)
     return None
 
 
-def has_outside_cause(log: str) -> bool:
-    """Return whether the lines of a failed start blame the settings or the host, which new data would not change."""
-    return bool(_OTHER_CAUSE.search(log) or _ENVIRONMENT.search(log))
+def parse_copy_crash(log: str) -> Crash | None:
+    """Return the crash in the last lines of a sandbox etcd; None if it gave no reason, or one that concerns the host."""
+    fatal = [line for line in log.splitlines() if re.search(FATAL, f"time {line}")]
+    return Crash(_shortened(readable_log(fatal[0]))) if fatal and not _OTHER_CAUSE.search(log) else None
 
 
 def parse_leader_loss(output: str) -> float | None:
@@ -104,6 +103,10 @@ def _timed_lines(log: str) -> Iterator[tuple[float, str]]:
     for found in filter(None, map(_LINE.match, log.splitlines())):
         with suppress(ValueError):
             yield datetime.strptime(found[1] + found[2], "%Y-%m-%dT%H:%M:%S%z").timestamp(), found[3]
+
+
+def _shortened(text: str) -> str:
+    return "".join(filter(str.isprintable, text))[:200]
 
 
 def _is_in_bbolt(trace: Sequence[str]) -> bool:

@@ -83,15 +83,15 @@ def test_without_a_cause_the_errors_are_quoted_and_a_survivor_can_be_forced() ->
     assert diagnosed(healthy(0), hosts[1], healthy(2)).problems[0].decisions == Decisions(replace=names(1))
 
 
-@pytest.mark.parametrize("host", [stopped(1), running(1), running(1, State.HUNG)])
-def test_member_is_replaced_after_a_failed_start(host: HostFacts) -> None:
-    found = diagnosed(healthy(0), after_start(host), healthy(2))
-    assert (found.acts, found.to_start, found.joiners, len(found.removals)) == (True, (), names(1), 1)
+def test_running_member_is_not_replaced_because_a_start_has_not_helped() -> None:
+    (problem,) = diagnosed(healthy(0), after_start(running(1)), healthy(2)).problems
+    assert (problem.code, problem.decisions) == ("member-exits", Decisions())
+    assert f"`--replace {name(1)}`" in problem.remedy
 
 
 def test_force_after_a_failed_start_needs_the_loss_accepted() -> None:
     hosts = running(0), after_start(stopped(1, data(1, last=(2, 105)))), emptied(2)
-    assert [problem.decisions for problem in diagnosed(*hosts).problems] == [Decisions(survivor=name(0))]
+    assert diagnosed(*hosts).to_start == names(1)
     assert [one.decisions for one in with_survivor(*hosts).problems] == [Decisions(survivor=name(0), accept_loss=True)]
     assert with_survivor(*hosts, accept_loss=True).acts
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.diagnosis.preflight.start_failures import start_obstacles
-from requorum.diagnosis.preflight.stopped import START, exit_key
+from requorum.diagnosis.preflight.stopped import START
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -16,7 +16,6 @@ from requorum.facts.marker import Marker, RepairWork
 from requorum.procedures.registry import means_of, uncorrected
 from requorum.procedures.start import StartRepair
 from tests.unit.builders import (
-    conf,
     data,
     emptied,
     healthy,
@@ -120,15 +119,6 @@ def test_binary_older_than_the_data_is_refused(written_by: str, is_refused: bool
     for problems in (diagnosed(stopped(0), host, stopped(2)).problems, start_obstacles(host)):
         assert [problem.code for problem in problems] == ["etcd-older-than-data"] * is_refused
         assert all("3.4.23" in one.summary and "Install etcd 3.5" in one.remedy for one in problems)
-
-
-def test_member_that_exited_starts_again_only_with_other_settings() -> None:
-    host = stopped(1, marker=start_marker((exit_key(stopped(1)), "invalid value")))
-    (problem,) = diagnosed(healthy(0), host, healthy(2)).problems
-    assert problem.code == "member-exits"
-    assert "invalid value" in problem.summary
-    assert "systemctl start" not in problem.remedy
-    assert diagnosed(healthy(0), replace(host, conf=conf(1, ETCD_SNAPSHOT_COUNT="9")), healthy(2)).acts
 
 
 def test_owner_is_corrected_for_a_forced_start() -> None:

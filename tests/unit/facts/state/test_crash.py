@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash
-from requorum.facts.state.service_log import parse_crash
+from requorum.facts.state.service_log import parse_copy_crash, parse_crash
 
 AT = 1_700_000_000
 JOURNAL, POD = "2023-11-14T22:13:20+0000 etcd-2 etcd[71]: ", "2023-11-14T22:13:20.123456789Z "
@@ -41,6 +41,19 @@ def test_a_runtime_error_counts_only_in_the_database_library() -> None:
     bolt, other = "go.etcd.io/bbolt.(*Cursor).first(0xc0)", "go.etcd.io/etcd/embed.StartEtcd(0xc0)"
     assert parse_crash(log(RANGE, "goroutine 1 [running]:", "runtime.sigpanic()", bolt, other)) == Crash(RANGE)
     assert parse_crash(log(RANGE, "goroutine 1 [running]:", other, bolt)) is None
+
+
+def test_any_panic_of_raft_means_that_peers_contradict_the_data() -> None:
+    panic = "panic: entry 7 conflict with committed entry [committed(9)]"
+    frame = "go.etcd.io/etcd/raft/v3.(*raftLog).maybeAppend(0xc0)"
+    assert parse_crash(log(panic, "goroutine 1 [running]:", frame)) == Crash(panic, is_damaged=False)
+
+
+def test_a_copy_is_blamed_only_for_a_fatal_error_that_is_not_about_the_host() -> None:
+    assert parse_copy_crash("\npanic: something new\n") == Crash("panic: something new")
+    assert parse_copy_crash("2023-11-14 22:13:20.1 C | etcdserver: something new")
+    for said in ("Killed", "fatal error: runtime: out of memory", OPEN % "write db: no space left on device"):
+        assert parse_copy_crash(said) is None
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,89 @@
+"""Ask etcd whether a member's data is at fault, by starting a copy of it in the sandbox.
+
+Invariant: a failure counts against the data only if etcd gives a reason that is not about the host, the files did not
+change while they were copied, and the same binary starts on an empty directory. Any other failure proves nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from requorum.changes import sandbox
+from requorum.changes.base import quote
+from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
+from requorum.engine.survey.surveyor import Surveyor
+from requorum.etcd.storage.data_dir import Trial
+from requorum.facts.deployment.runtime import TOOL
+from requorum.facts.host import HostFacts
+from requorum.facts.state.service_log import parse_copy_crash
+from requorum.remote import RemoteError, Result
+from requorum.remote.watch import with_watch
+from requorum.threads import read_each
+
+_HAS_LOADED = "ready to serve client requests|publish error|failed to publish"
+"""The copy is not forced, because that can fail on sound data. Without its peers, it gives up publishing after 5 s."""
+
+
+def try_copies(surveyor: Surveyor, members: Sequence[HostFacts]) -> dict[str, HostFacts]:
+    """Return the members' facts with the result of a trial, which later surveys add too. The hosts must be locked."""
+
+    def with_trial(facts: HostFacts) -> HostFacts:
+        data = facts.data
+        if data is None or data.crash or data.error:
+            return facts
+        surveyor.trials[facts.name, data.node_id] = data.trial or _try_copy(surveyor, facts)
+        return replace(facts, data=surveyor.with_trial(facts.name, data))
+
+    by_name = {facts.name: facts for facts in members}
+    return read_each(by_name, lambda name: with_trial(by_name[name]))
+
+
+def _try_copy(surveyor: Surveyor, facts: HostFacts) -> Trial:
+    def start(fill: str) -> Result:
+        script, seconds = _script(facts, surveyor.backup_directory, fill), 900 + seconds_to_load(facts)
+        return surveyor.remotes[facts.name].run(script, seconds=seconds, change=True)  # not recorded: etcd may log keys
+
+    try:
+        result = start(_copy_data(facts))
+        _, has_exited, log = result.stderr.partition(sandbox.ENDED)
+        if result.exit == 0:
+            return Trial(has_started=True)
+        if not has_exited:
+            return Trial(obstacle=result.stderr.strip().rpartition("\n")[2].partition(" Rerun.")[0])
+        if (crash := parse_copy_crash(log)) is None:
+            return Trial(obstacle="the sandbox etcd ended without blaming the data")
+        if start('rm -r "$scratch/data/member"').exit != 0:
+            return Trial(obstacle="this etcd does not start on an empty directory either")
+        return Trial(crash=crash)
+    except RemoteError as error:
+        return Trial(obstacle=error.found)
+
+
+def _copy_data(facts: HostFacts) -> str:
+    snap, wal = quote(facts.conf.snap_dir), quote(facts.conf.wal_dir)
+    stamps = f"$(stat -Lc '%n %s %y' {snap}/db {wal}/*.wal)"
+    return f"""{sandbox.require_room(f"$(du -scbL {snap} {wal} | tail -n 1 | cut -f 1)", database_bytes(facts))}
+for attempt in 1 2 3 4; do
+  [ $attempt -lt 4 ] || {{ echo "etcd kept changing its files while they were copied" >&2; return 1; }}
+  before={stamps}
+  {sandbox.copy(snap, wal)}
+  [ "$before" != "{stamps}" ] || break
+done"""
+
+
+def _script(facts: HostFacts, directory: str, fill: str) -> str:
+    """Return the script that starts etcd on what `fill` leaves in the sandbox. It removes the directories that it creates."""
+    scratch, owner = quote(f"{directory}/etcd-scratch-trial"), quote(f"{facts.conf.data_dir}/.")
+    return with_watch(f"""{TOOL}{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
+ask() {{ until grep -qE '{_HAS_LOADED}' log; do sleep 0.05; done; }}
+try_copy() (
+{sandbox.prepare(scratch, owner, facts.machine.etcd_version, seconds_to_load(facts))}
+{fill}
+{sandbox.answer("--force-new-cluster=false", syncs=False)}
+)
+created=() at={quote(directory)}
+until [ -e "$at" ]; do created+=("$at") at=$(dirname "$at"); done
+try_copy; code=$?
+rmdir "${{created[@]}}" 2> /dev/null
+exit $code""")
