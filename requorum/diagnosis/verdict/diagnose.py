@@ -406,7 +406,7 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
         proof += ("Starting members does not lead to a quorum with the selected survivor, so it has to be forced.",)
     else:
         proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
-    choice = choose_survivor(hosts.inventory, hosts.candidates, outage.intact | outage.half_forced)
+    choice = choose_survivor(hosts.inventory, hosts.candidates, restart.forceable_hosts(outage))
     proof += choice.evidence
     if choice.survivor is None:
         return _unproven(proof, choice.problems)

@@ -15,7 +15,7 @@ from requorum.diagnosis.assessment.means import FREE_SPACE, NO_MEANS, REPLACE, M
 from requorum.diagnosis.assessment.versions import Disagreement, find_disagreement
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
-from requorum.diagnosis.preflight.stopped import check_running, is_to_start
+from requorum.diagnosis.preflight.stopped import check_running, has_failed, is_to_start
 from requorum.diagnosis.restores import find_restored_cluster
 from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
 from requorum.diagnosis.verdict.lineage import (
@@ -292,7 +292,7 @@ def classify_quorum(hosts: Hosts) -> Quorum:
         if not member.client_urls and host not in hosts.having(Standing.APART):
             return MemberState.JOINING
         if can_follow(facts, member, listed, written=is_written):
-            has_fault = is_repair and (is_to_start(facts) or check_running([facts], hosts.current))
+            has_fault = is_repair and (is_to_start(facts) or has_failed(facts) or check_running([facts], hosts.current))
             is_unfinished = (has_marker or facts.unit.fenced) and not (has_fault or facts.hung_process)
             in_recovery = is_unfinished or member.is_learner or facts.move is not None
             return MemberState.JOINING if in_recovery else MemberState.INTACT

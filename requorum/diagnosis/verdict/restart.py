@@ -131,6 +131,13 @@ def check_forceable(outage: Outage) -> list[Problem]:
     return [Problem("members-stopped", "", summary, f"No cause outside etcd was found. {action}", force)]
 
 
+def forceable_hosts(outage: Outage) -> frozenset[str]:
+    """Return the hosts that may be the survivor. One on which etcd exits is no alternative to that of `--survivor`."""
+    typed = outage.hosts.inventory.decisions.survivor
+    exiting = {facts.name for facts in outage.hosts.current if typed and facts.name != typed and is_exiting(facts)}
+    return (outage.intact | outage.half_forced) - exiting
+
+
 def check_survivor_starts(name: str, hosts: Hosts) -> list[Problem]:
     """Return a problem if the forced start would fail as the last start has. `--survivor` overrules that."""
     unnamed = (facts for facts in hosts.current if facts.name == name != hosts.inventory.decisions.survivor)
@@ -147,7 +154,7 @@ def _check_starts_help(outage: Outage, members: list[HostFacts]) -> list[Problem
 
 def _force_instead(outage: Outage) -> Decisions:
     """Return the flag that forces the best member on which etcd keeps running; none if there is no such member."""
-    running = (outage.intact | outage.half_forced) - {f.name for f in outage.hosts.current if is_exiting(f)}
+    running = forceable_hosts(outage) - {f.name for f in outage.hosts.current if is_exiting(f)}
     best = (one.name for one in outage.hosts.candidates if one.name in running and not one.refusal)
     return Decisions(survivor=next(best, ""))
 

@@ -75,7 +75,7 @@ def test_old_failure_counts_while_the_rejected_setting_is_there(error):
 
 def test_members_that_are_enough_for_a_quorum_are_started():
     assert diagnosed(stopped(0), failing(stopped(1)), stopped(2)).acts
-    assert codes(diagnosed(stopped(0), failing(stopped(1)), emptied(2))) == ["member-exits"]
+    assert codes(diagnosed(stopped(0), failing(stopped(1)), failing(stopped(2)))) == ["member-exits"] * 2
     assert diagnosed(stopped(0), failing(stopped(1), result="timeout", seconds=90), emptied(2)).acts
 
 
