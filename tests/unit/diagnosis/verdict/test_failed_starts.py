@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from requorum.facts.state.ending import Ending
 
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.data_dir import Crash, Trial
+from requorum.facts.state.ending import Ending
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
