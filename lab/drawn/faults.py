@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import shutil
 from pathlib import Path
 
 from lab import machine, wait
 from lab.drawn.judge import Keys, Written
 from lab.drawn.members import OLD_KEYS, PASSWORD, PREFIX, Members
-from lab.drawn.situation import FORCED, RESTORED, WITH_KEYS
+from lab.drawn.outside import cause_on
+from lab.drawn.situation import FORCED, OUTSIDE, RESTORED, WITH_KEYS
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.spec import Host
@@ -42,6 +42,12 @@ def unblock(members: Members) -> None:
     for host in members.having("blocked"):
         _filter_peer_port(members, host, "del")
     _settle(members, members.without("off", "stopped", "frozen"), within=20)
+
+
+def remove_outside_cause(members: Members) -> None:
+    """Remove the outside cause, and leave it to the service manager or to Requorum to start etcd."""
+    fault = members.situation.outside_cause
+    in_parallel(lambda host: members.lab.run(host, cause_on(host, fault).remove), members.having(fault))
 
 
 def _filter_peer_port(members: Members, host: Host, verb: str) -> None:
@@ -82,6 +88,7 @@ class _Builder:
                 members.ask(self.keeper, command)
             members.login = f"--user root:{PASSWORD}"
         acknowledged = self._serve()
+        member_ids = members.list_ids(self.keeper) if situation.outside_cause else {}
 
         untouched = [] if situation.setting else members.having("ok", "frozen", "corrupt")
         in_parallel(members.stop, [host for host in self.lab.hosts if host not in untouched])
@@ -97,10 +104,10 @@ class _Builder:
             self.lab.run(host, f"systemctl kill --signal STOP {host.layout.unit}")
         started = [host for host in members.without("off", "stopped", "frozen") if host not in untouched]
         in_parallel(self._start_again, started)
-        _settle(members, members.without("off", "stopped", "frozen", "blocked"), within=8)
+        _settle(members, members.without("off", "stopped", "frozen", "blocked", *OUTSIDE), within=8)
         for host in members.having("empty", "bootstrapped"):
             self.held[host] = {}
-        return Written(acknowledged, {host.short: keys for host, keys in self.held.items()})
+        return Written(acknowledged, {host.short: keys for host, keys in self.held.items()}, member_ids)
 
     def _start_cluster(self, host: Host) -> None:
         members, situation = self.members, self.situation
@@ -148,8 +155,7 @@ class _Builder:
         return early | late
 
     def _member_id(self, host: Host) -> int:
-        listed = json.loads(self.members.ask(self.keeper, "member list -w json"))["members"]
-        return next(int(one["ID"]) for one in listed if host.peer_url in one["peerURLs"])
+        return self.members.list_ids(self.keeper)[host.peer_url]
 
     def _hand_out_snapshot(self) -> None:
         members = self.members
@@ -212,10 +218,16 @@ class _Builder:
             self.lab.run(host, f"rm -r /root/restored {_SNAPSHOT}")
         elif fault == "blocked":
             _filter_peer_port(members, host, "add")
+        elif fault in OUTSIDE:
+            self.lab.run(host, f"{cause_on(host, fault).create} && systemctl daemon-reload")
 
     def _start_again(self, host: Host) -> None:
         """Start the service, and wait until etcd listens or has exited."""
         self.members.start(host)
+        if (fault := self.situation.faults[host.index]) in OUTSIDE:
+            sign = cause_on(host, fault).sign
+            wait.until(lambda: sign in self.members.read_log(host), f"{fault} ends etcd on {host.short}", 30, 0.3)
+            return
         show = f"systemctl show --property=Job,MainPID,NRestarts {host.layout.unit}"
 
         def has_started() -> bool:

@@ -6,9 +6,10 @@ import enum
 import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 
+from lab.drawn.messages import find_flaws
 from lab.spec import Host
 
 Keys = dict[str, str]
@@ -38,6 +39,8 @@ class Written:
 
     acknowledged: Keys
     held: Mapping[str, Keys]
+    member_ids: Mapping[str, int] = field(default_factory=dict)
+    """The IDs before an outside cause arose, by peer URL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +64,49 @@ class Served:
 def follow(recover: Callable[[Flags], Command], flags: Flags = ()) -> list[Command]:
     """Act as an operator who runs `recover`, and then at most once the command that it prints."""
     first = recover(flags)
-    printed = re.findall(r"^ +(?:\S+ -m )?requorum recover (.*)", first.output.replace("\\\n", " "), re.MULTILINE)
-    if printed:
-        words, own = shlex.split(printed[-1]), {"-i", "--inventory", "--confirm", "--reports"}
-        flags = tuple(word for before, word in pairwise(["", *words]) if not {before, word} & own) or flags
+    if printed := printed_flags(first):
+        flags = printed[-1] or flags
     if first.code not in (1, REFUSED) or (first.code == REFUSED and flags == first.flags):
         return [first]
     return [first, recover(flags)]
+
+
+def printed_flags(command: Command) -> list[Flags]:
+    """Return the flags of each `requorum recover` that is printed ready to paste, without those that the lab sets."""
+    pasted, own = r"^(?:[a-z]+)? +(?:\S+ -m )?requorum recover (.*)", {"-i", "--inventory", "--confirm", "--reports"}
+    return [
+        tuple(word for before, word in pairwise(["", *shlex.split(line)]) if not {before, word} & own)
+        for line in re.findall(pasted, command.output.replace("\\\n", " "), re.MULTILINE)
+    ]
+
+
+def find_blame(commands: Sequence[Command], intact: Sequence[Host]) -> list[str]:
+    """Return how the printed commands would give up data, although the `intact` hosts are a majority."""
+    faults, names = [], {name for host in intact for name in (host.short, host.name, host.etcd_name)}
+    for flags in (flags for command in commands for flags in printed_flags(command)):
+        words = [part for flag in flags for part in flag.split("=", 1)]
+        dropped = {value for flag, value in pairwise(words) if flag in ("--lost", "--replace")}
+        if names & dropped or {"--survivor", "--accept-loss", "--restore", "--to-revision"} & set(words):
+            faults.append(f"a printed command gives up intact data: {shlex.join(flags)}")
+    return list(dict.fromkeys(faults))
+
+
+def names_cause(command: Command, cause: str, hindered: Sequence[Host]) -> bool:
+    """Return whether a refusal names each hindered host, and matches the pattern `cause`."""
+    text = " ".join(command.output.partition("REFUSED")[2].split())
+    return command.code == REFUSED and bool(re.search(cause, text)) and all(host.short in text for host in hindered)
+
+
+def find_rebuilt(before: Mapping[str, int], after: Mapping[str, int], logs: Mapping[Host, str]) -> list[str]:
+    """Return which of the hosts in `logs` were forced, or have a new member ID as after a replacement or a salvage."""
+    faults = [f"{host.short} was replaced" for host in logs if before[host.peer_url] != after.get(host.peer_url)]
+    return faults + [f"{host.short} was forced" for host, log in logs.items() if "forcing restart" in log]
+
+
+def find_bad_messages(commands: Sequence[Command]) -> list[str]:
+    """Return the flaws in the outputs. A run that acts may repeat at its end what it has said before its steps."""
+    parts = [part for one in commands for part in re.split(r"(?m)^(?=\d\d:\d\d:\d\dZ )", one.output)]
+    return list(dict.fromkeys(flaw for part in parts for flaw in find_flaws(part)))
 
 
 def names_blocked_port(command: Command, blocked: Sequence[Host]) -> bool:

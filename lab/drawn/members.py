@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import json
 import shlex
 from collections.abc import Iterable
 from pathlib import Path
@@ -66,6 +67,15 @@ class Members:
         """Repeat an etcdctl command until it succeeds, and return its output. Raises LabError after `within` seconds."""
         line = f"until {self.etcdctl(host)} {arguments}; do ((SECONDS < {within})) || exit 1; sleep 0.2; done"
         return self.lab.run(host, line, timeout=within + 30).stdout
+
+    def list_ids(self, host: Host) -> dict[str, int]:
+        """Return the member IDs that the host's member lists, by peer URL."""
+        listed = json.loads(self.ask(host, "member list -w json"))["members"]
+        return {url: int(one["ID"]) for one in listed for url in one["peerURLs"]}
+
+    def read_log(self, host: Host) -> str:
+        """Return all that the host's member has logged, as its service and by hand."""
+        return self.lab.run(host, f"journalctl --no-pager -u {host.layout.unit} -u {BY_HAND}", check=False).stdout
 
     def has_leader(self, host: Host) -> bool:
         """Return whether the host's member responds and has a leader."""

@@ -19,8 +19,9 @@ from lab import inventory, rehearse, state
 from lab.cluster import Lab
 from lab.drawn import faults, judge
 from lab.drawn.judge import Command, Flags, Outcome, Served, Written
-from lab.drawn.members import BY_HAND, PASSWORD, PREFIX, Members
-from lab.drawn.situation import Situation, draw
+from lab.drawn.members import PASSWORD, PREFIX, Members
+from lab.drawn.outside import cause_on
+from lab.drawn.situation import INTACT, Situation, draw
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.spec import Host, Spec
@@ -78,7 +79,7 @@ def _rehearse(situation: Situation, name: str, directory: Path, say: Say) -> Out
         outcome = _operate(members, written, directory, say)
     if outcome.is_failure:
         with contextlib.suppress(LabError):  # there may be no lab
-            _save_logs(Lab.attach(name), directory)
+            _save_logs(Members(Lab.attach(name), situation), directory)
     else:
         shutil.rmtree(directory / "reports", ignore_errors=True)
     return outcome
@@ -117,7 +118,7 @@ def _operate(members: Members, written: Written, directory: Path, say: Say) -> O
         commands.append(command)
         return command
 
-    wrong = []
+    wrong, cause, intact = [], members.situation.outside_cause, members.having(*INTACT)
     last = judge.follow(recover)[-1]
     try:
         if blocked := members.having("blocked"):
@@ -126,14 +127,30 @@ def _operate(members: Members, written: Written, directory: Path, say: Say) -> O
             faults.unblock(members)
             say("  The peer ports are open again.")
             last = judge.follow(recover, last.flags)[-1]
+        elif cause:
+            if len(commands) == 1 or commands[-2].flags != last.flags:  # The run after a failed start could escalate.
+                last = recover(last.flags)
+            wrong += judge.find_blame(commands, intact)
+            hindered = members.having(cause)
+            is_overcome = last.code == 0 and all(map(members.has_leader, hindered))
+            if not is_overcome and not judge.names_cause(last, cause_on(hindered[0], cause).name, hindered):
+                wrong.append("no refusal names the outside cause and its hosts")
+            faults.remove_outside_cause(members)
+            say("  The outside cause is removed.")
+            # Only a host without power may still need a decision.
+            last = judge.follow(recover, last.flags)[-1] if members.having("off") else recover(last.flags)
+        if last.code == 0 and cause:
+            after = members.list_ids(next(host for host in intact if host in members.voters))
+            wrong += judge.find_rebuilt(written.member_ids, after, {host: members.read_log(host) for host in intact})
         if last.code == 0:
             required = judge.required_keys(written, tuple(flag for one in commands for flag in one.flags))
             wrong += _examine(members, required)
     except LabError as error:
         wrong.append(str(error))
+    wrong += judge.find_bad_messages(commands)
     for line in wrong + (last.output.strip().split("\n\n")[-1].splitlines()[:8] if last.code else []):
         say(f"  ! {line}")
-    return judge.classify(commands, wrong, had_outside_cause=bool(blocked))
+    return judge.classify(commands, wrong, had_outside_cause=bool(blocked or cause))
 
 
 def _recover(lab: Lab, flags: Flags, output: Path) -> Command:
@@ -182,7 +199,6 @@ def _examine(members: Members, required: judge.Keys) -> list[str]:
     return wrong
 
 
-def _save_logs(lab: Lab, directory: Path) -> None:
-    for host in filter(lab.is_on, lab.hosts):
-        log = lab.run(host, f"journalctl --no-pager --unit {host.layout.unit} --unit {BY_HAND}", check=False)
-        (directory / f"{host.short}.log").write_text(log.stdout, encoding="utf-8")
+def _save_logs(members: Members, directory: Path) -> None:
+    for host in filter(members.lab.is_on, members.lab.hosts):
+        (directory / f"{host.short}.log").write_text(members.read_log(host), encoding="utf-8")

@@ -14,7 +14,16 @@ from lab.spec import Spec
 
 T = TypeVar("T")
 
-FAULTS = {
+OUTSIDE = {
+    "bad-flag": "etcd is given a flag that it does not know",
+    "no-memory": "etcd is killed at its memory limit",
+    "slow-start": "the start takes longer than its timeout",
+    "unmounted": "its data disk is not mounted",
+    "bad-key": "etcd cannot read its private key",
+    "wrapper": "a wrapper script exits without a word",
+}
+"""The faults that keep etcd from starting on intact data, and that only the operator can remove."""
+FAULTS = OUTSIDE | {
     "ok": "has no fault of its own",
     "stopped": "etcd is stopped",
     "off": "has no power",
@@ -44,7 +53,9 @@ FAULTS = {
 }
 FORCED = ("forced", "forced-once", "forced-written")
 RESTORED = ("restored", "restored-named")
-WITH_KEYS = ("ok", "stopped", "frozen", "root-owned", "no-wal", "no-snap", "wal-crc", "swapped", "blocked", *FORCED)
+INTACT = ("ok", "stopped", "lagging", "frozen", "root-owned", "blocked", *OUTSIDE)
+"""After these faults, a host is reachable and its member can continue with its data."""
+WITH_KEYS = (*(fault for fault in INTACT if fault != "lagging"), "no-wal", "no-snap", "wal-crc", "swapped", *FORCED)
 """After these faults, a host is reachable and its database has all keys."""
 
 # The values of these tables are weights.
@@ -60,6 +71,17 @@ _MAIN_FAULTS = {
     "alarm": {"NOSPACE": 2, "CORRUPT": 2, "both": 1},
     "network": {"blocked": 3},
 }
+_OUTSIDE_TURNS = {
+    13: "wrapper",
+    15: "bad-flag",
+    20: "unmounted",
+    23: "no-memory",
+    26: "bad-key",
+    28: "slow-start",
+    31: "wrapper",
+}
+"""Of every 60 seeds, these have an outside cause in place of their turn at one of the ordinary faults."""
+_BESIDE_OUTSIDE = {"ok": 12, "stopped": 2, "lagging": 1, "off": 1, "empty": 1}
 _LAYOUTS = {"openshift": 6, "debian": 6, "yaml": 2, "flags": 1, "kubespray": 1, "environment": 1, "mixed": 1}
 
 
@@ -99,6 +121,11 @@ class Situation:
         """Whether every host was restored by hand. The snapshot then has all keys; otherwise it lacks the last ones."""
         return set(self.faults) <= set(RESTORED)
 
+    @property
+    def outside_cause(self) -> str:
+        """The one of OUTSIDE that some hosts have; empty if there is none."""
+        return next((fault for fault in self.faults if fault in OUTSIDE), "")
+
     def describe(self) -> str:
         """Return a line about the cluster, and a line for each host."""
         spec = self.spec
@@ -130,8 +157,13 @@ def draw(seed: int) -> Situation:
     source = random.Random(seed)
     turns = [(kind, main) for kind, table in _MAIN_FAULTS.items() for main in Counter(table).elements()]
     kind, main = turns[seed * 37 % len(turns)]  # the stride gives neighbouring seeds different kinds
+    lap, turn = divmod(seed, len(turns))
     while True:
-        situation = _draw_faults(source, _draw_cluster(source), kind, main)
+        cluster = _draw_cluster(source)
+        if turn in _OUTSIDE_TURNS:
+            situation = _draw_outside(source, cluster, _OUTSIDE_TURNS[turn], lap + list(_OUTSIDE_TURNS).index(turn))
+        else:
+            situation = _draw_faults(source, cluster, kind, main)
         if _is_possible(situation):
             return situation
 
@@ -179,16 +211,28 @@ def _draw_faults(source: random.Random, cluster: Situation, kind: str, main: str
     return replace(cluster, faults=tuple(faults))
 
 
+def _draw_outside(source: random.Random, cluster: Situation, cause: str, turn: int) -> Situation:
+    """Give the cause to a majority, to all hosts or to one, in turns."""
+    count = cluster.spec.members
+    hindered = sorted(range(count), key=lambda _: source.random())[: (count // 2 + 1, count, 1)[turn % 3]]
+    faults = (cause if index in hindered else _pick(source, _BESIDE_OUTSIDE) for index in range(count))
+    return replace(cluster, faults=tuple(faults))
+
+
 def _is_possible(situation: Situation) -> bool:
     """Return whether the situation can be built, has a fault, and leaves the keys on some voter."""
-    faults, voters = situation.faults, situation.voters
+    faults, voters, layout = situation.faults, situation.voters, situation.spec.layout
     conditions = (
         situation.is_all_restored or any(fault in WITH_KEYS for fault in voters),
         not set(faults) <= {"ok", "lagging"} or situation.is_full or situation.setting,
         sum(fault not in ("lagging", "removed") for fault in voters) >= situation.quorum,
         faults.count("swapped") in (0, 2),
         "blocked" not in faults or "ok" in voters,
-        "root-owned" not in faults or situation.spec.layout not in ("flags", "kubespray", "mixed"),  # etcd is root
+        # In these layouts etcd runs as root.
+        {"root-owned", "unmounted", "bad-key"}.isdisjoint(faults) or layout not in ("flags", "kubespray", "mixed"),
+        "bad-key" not in faults or layout != "debian",
+        # Nothing but the outside cause may speak for a forced start.
+        not situation.outside_cause or sum(fault in INTACT for fault in voters) >= situation.quorum,
         # The alarm is raised through the gateway, which takes no client certificate under authentication.
         "corrupt" not in faults or (len(voters) >= 3 and not situation.has_auth and "lagging" not in faults),
         not situation.has_learner or faults[-1] not in (*FORCED, "corrupt", "swapped"),

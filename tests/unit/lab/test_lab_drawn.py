@@ -10,7 +10,7 @@ import pytest
 from lab import cli, layout_files, layouts
 from lab.drawn import judge
 from lab.drawn.judge import Command, Outcome, Served, Written
-from lab.drawn.situation import FAULTS, WITH_KEYS, draw, parse_seeds
+from lab.drawn.situation import FAULTS, INTACT, OUTSIDE, WITH_KEYS, draw, parse_seeds
 from lab.spec import Spec, hosts_of
 
 HOSTS = hosts_of(Spec(), 1)
@@ -31,6 +31,13 @@ def test_sixty_seeds_have_every_fault(first: int) -> None:
     assert {fault for one in drawn for fault in one.faults} == set(FAULTS)
     assert {one.setting for one in drawn} == {"", "scheme", "peer port", "address", "name", "name and address"}
     assert any(one.is_full and "corrupt" in one.faults for one in drawn)
+
+
+def test_an_outside_cause_is_on_one_host_a_majority_or_all() -> None:
+    drawn = [one for seed in range(1000) if (one := draw(seed)).outside_cause]
+    assert all(sum(fault in INTACT for fault in one.voters) >= one.quorum for one in drawn)
+    spread = {(one.outside_cause, one.faults.count(one.outside_cause)) for one in drawn if one.spec.members == 3}
+    assert spread == {(cause, count) for cause in OUTSIDE for count in (1, 2, 3)}
 
 
 def test_every_situation_is_valid_and_keeps_the_keys() -> None:
@@ -122,6 +129,48 @@ def test_a_cluster_that_is_not_whole_is_found_out() -> None:
     assert "only a learner" in faults(Served(KEYS, URLS[:1], URLS[1:]))
     assert "lacks 1" in faults(replace(whole, keys=KEYS | {"b": "wrong"}))
     assert "different keys" in faults(replace(whole, keys=KEYS | {"c": "3"}))
+
+
+@pytest.mark.parametrize(
+    ("output", "is_blamed"),
+    [
+        ("rerun       requorum recover -i f", False),
+        ("  requorum recover -i f --lost etcd-2.example.com", False),
+        ("To replace it anyway, rerun with `--replace etcd-1`.", False),
+        ("  requorum recover -i f --lost etcd-2 --lost etcd-1.example.com", True),
+        ("rerun       requorum recover --replace=etcd-0", True),
+        ("  requorum recover --survivor etcd-0\n  requorum recover", True),
+        ("  requorum recover --to-revision latest", True),
+    ],
+)
+def test_a_command_that_gives_up_intact_data_is_found_out(output: str, is_blamed: bool) -> None:
+    assert bool(judge.find_blame([Command((), 6, output), Command((), 6, "")], HOSTS[:2])) is is_blamed
+
+
+@pytest.mark.parametrize(
+    ("code", "output", "is_named"),
+    [
+        (6, "REFUSED etcd-0, etcd-1: It exited with status\n 78.", True),
+        (1, "REFUSED etcd-0, etcd-1: It exited with status 78.", False),
+        (6, SURVEY + "REFUSED etcd-0: It exited with status 78.", False),
+        (6, "REFUSED etcd-0, etcd-1: No cause outside etcd was found.", False),
+    ],
+)
+def test_a_refusal_names_the_outside_cause_and_its_hosts(code: int, output: str, is_named: bool) -> None:
+    assert judge.names_cause(Command((), code, output), "status 78", HOSTS[:2]) is is_named
+
+
+def test_a_member_that_was_replaced_or_forced_is_found_out() -> None:
+    ids, logs = dict(zip(URLS, (1, 2, 3), strict=True)), dict.fromkeys(HOSTS[:2], "restarting member")
+    assert judge.find_rebuilt(ids, ids | {URLS[2]: 4}, logs) == []
+    assert judge.find_rebuilt(ids, ids | {URLS[1]: 4}, logs) == ["etcd-1 was replaced"]
+    assert judge.find_rebuilt(ids, ids, logs | {HOSTS[0]: "forcing restart of member"}) == ["etcd-0 was forced"]
+
+
+def test_only_a_step_may_repeat_what_was_said_before() -> None:
+    warning = "Any write that reached only the lost members is lost. How many there were is unknown.\n"
+    assert not judge.find_bad_messages([Command((), 0, f"{warning}23:09:03Z ok 44  Start etcd\n\n{warning}")])
+    assert judge.find_bad_messages([Command((), 6, f"{warning}\n{warning}"), Command((), 0, "")])
 
 
 def test_outcomes_are_classified_and_counted() -> None:
