@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 
 from requorum.diagnosis.wording import command, lines
-from requorum.etcd.config.docker import parse_run
 from requorum.facts.host import HostFacts
 from requorum.facts.state.ending import NO_FILES, Ending
 
@@ -66,11 +65,8 @@ def _describe_end(end: Ending) -> str:
 
 
 def _find_limits(facts: HostFacts, end: Ending) -> Iterator[Cause]:
-    manifest, run = facts.unit.pod.manifest if facts.unit.pod else None, parse_run(facts.unit.exec_start)
     place = facts.unit.runtime.manifest or f"etcd's definition (`{facts.advisor.definition_command(facts)}`)"
-    limit = (
-        manifest.memory_limit if manifest else _mebibytes(end.memory_limit) or run.last("--memory") or run.last("-m")
-    )
+    limit = _mebibytes(end.memory_limit) or facts.unit.memory_limit
     size = _mebibytes(facts.data.db.size if facts.data and facts.data.db else 0)
     database = f", and its database has {size}" if size else ""
     if end.result == "oom-kill" or (limit and end.signal == "KILL" and end.result not in ("timeout", "control")):
@@ -84,12 +80,8 @@ def _find_limits(facts: HostFacts, end: Ending) -> Iterator[Cause]:
         yield Cause("timeout", summary, f"Raise TimeoutStartSec in {place}.")
     # On SIGTERM, the first process of a container exits with 2 while etcd is loading.
     could_be_killed = not (end.errors or end.has_loaded or end.result) and (end.signal or end.status in (0, 2))
-    if (
-        manifest
-        and could_be_killed
-        and 0 < (seconds := manifest.startup_seconds or manifest.liveness_seconds) <= end.seconds
-    ):
-        probe = "startup" if manifest.startup_seconds else "liveness"
+    probe, seconds = facts.unit.first_probe
+    if could_be_killed and 0 < seconds <= end.seconds:
         summary = f"The kubelet may have killed it: its {probe} probe can do that after {seconds} s{database}."
         yield Cause("probe", summary, f"Raise the failureThreshold of that probe in {place}.", is_confirmed=False)
     if any(re.search(NO_FILES, error) for error in end.errors):

@@ -249,6 +249,19 @@ class Unit:
         return self.pod is not None and self.pod.original is not None
 
     @property
+    def memory_limit(self) -> str:
+        """The memory limit as the manifest or the `run` command has it; empty if there is none."""
+        run = parse_run(self.exec_start)
+        return self.pod.manifest.memory_limit if self.pod else run.last("--memory") or run.last("-m")
+
+    @property
+    def first_probe(self) -> tuple[str, int]:
+        """The probe that can kill a starting etcd, and after how many seconds; 0 if there is none."""
+        if self.pod and self.pod.manifest.startup_seconds:
+            return "startup", self.pod.manifest.startup_seconds
+        return "liveness", self.pod.manifest.liveness_seconds if self.pod else 0
+
+    @property
     def overriding_flags(self) -> tuple[str, ...]:
         """The flags in ExecStart that override a variable of etcd.conf instead of expanding one."""
         is_run_line = self.runtime.image and not self.pod  # the options before the image are Docker's

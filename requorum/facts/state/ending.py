@@ -228,6 +228,8 @@ def _events_in_states(lines: list[str], unit: Mapping[str, str]) -> Iterator[tup
     for words in (line.split() for line in lines if line.startswith("state ")):
         state = {key.lower(): value for key, _, value in (word.partition(":") for word in reversed(words))}
         began, ended = _time(state.get("startedat", "")), _time(state.get("finishedat", ""))
+        if state.get("reason") == "Unknown":  # containerd invents the status and the time of an end that it has missed
+            continue
         if began > 0:
             yield began, "engine", "start"
         if ended > max(began, 0):

@@ -73,6 +73,9 @@ class Scripted(Surveyor):
     def crash(self, facts: HostFacts) -> None:
         return None
 
+    def ending(self, facts: HostFacts) -> None:
+        return None
+
     def leader_lost(self, facts: HostFacts) -> float | None:
         return self.logged
 

@@ -135,6 +135,9 @@ def test_dockers_events_outlast_the_state_of_a_restarted_container():
 def test_a_pod_is_read_from_the_state_of_its_container():
     found = read(more=[f"state StartedAt:{T0}000000000 FinishedAt:{T0 + 40}000000000 ExitCode:137 Reason:OOMKilled"])
     assert found == Ending(T0 + 40, 40, signal="KILL", result="oom-kill")
+    assert (
+        read(more=[f"state StartedAt:{T0}000000000 FinishedAt:{T0 + 40}000000000 ExitCode:255 Reason:Unknown"]) is None
+    )
 
 
 @pytest.mark.parametrize(
