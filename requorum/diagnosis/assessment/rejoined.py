@@ -111,8 +111,8 @@ def is_about_to_serve(facts: HostFacts, voters: int) -> bool:
 
     It does so if it lists every voter, or only itself. With any other list etcd exits.
     """
-    is_kubeadm = facts.advisor.implies_control_plane
-    if not is_kubeadm or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
+    is_node = facts.advisor.implies_control_plane
+    if not is_node or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
         return False
     can_start = len({name for name, _ in facts.conf.initial_cluster}) in (1, voters)
     return can_start and (bool(facts.processes) or "member" not in facts.machine.data_entries)

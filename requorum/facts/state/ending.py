@@ -39,14 +39,18 @@ find_runtime
 state() {{  # reduces the JSON description of a container to one line without its settings
   grep -oiE '"(StartedAt|FinishedAt|ExitCode|OOMKilled|Reason|Memory)": *"?[^",}}]*' | tr -d '" ' | xargs -r echo state
 }}
-export TZ=UTC
+journal() {{ timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all "$@"; }}
+export TZ=UTC LC_ALL=C
 shown= log=
 if has_own_unit; then
-  # systemd 219 has neither the last two properties, nor times with fractions of a second.
+  # systemd 219 lacks the last two properties.
   shown=$(systemctl show "$unit" -p {_PROPERTIES},MemoryMax,LimitNOFILESoft) ||
     shown=$(systemctl show "$unit" -p {_PROPERTIES})
   grep -E '^(ExecMain|Result|Need|User|Memory|Timeout|Limit)' <<< "$shown"
-  log=$(timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all -o short-iso-precise)
+  # An edit and a start are often in the same second. systemd 219 prints fractions only in a format without the year.
+  log=$(journal -o short-iso-precise) || log=$(journal -o short-precise --since=-300days | awk -v now="$(date +%Y%m)" '
+    $3 ~ /^[0-9:.]+$/ {{month = (index("JanFebMarAprMayJunJulAugSepOctNovDec", $1) + 2) / 3
+      printf "%d-%02d-%sT%sZ%s\n", int(now / 100) - (month > now % 100), month, $2, $3, substr($0, 23)}}')
   [ -z "$etcd_container" ] || {{ if [[ $shown == *podman* ]]; then timeout -k 1 5 podman container inspect "$etcd_container"
     else docker_is_up && ask_docker container inspect "$etcd_container"; fi | state | grep -oi 'Memory:.*\|OOMKilled:true'; }}
 elif is_run_by_kubelet; then

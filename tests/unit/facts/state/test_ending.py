@@ -11,8 +11,9 @@ from requorum.diagnosis.ending import causes_of, describe_ending, describe_state
 from requorum.diagnosis.preflight.start_failures import check_ownership
 from requorum.facts.containers import manifest
 from requorum.facts.containers.pod import Pod
-from requorum.facts.state.ending import Ending, parse
+from requorum.facts.state.ending import COMMAND, Ending, parse
 from tests.unit.builders import CRASHED, machine, stopped, unit
+from tests.unit.local_shell import LocalShell, stand_in
 from tests.unit.pods import container_unit, pod_unit
 
 T0 = 1_800_000_000
@@ -104,6 +105,20 @@ def test_a_start_that_systemd_refuses_does_not_hide_the_end_before_it():
         f"2027-01-15T08:00:02+0000 a {line}" for line in (START, "systemd[1]: start request repeated too quickly")
     ]
     assert read(START, FLAG, EXITED, more=[*refused, *more]).errors == ("flag provided but not defined: -gone",)
+
+
+@pytest.mark.parametrize("offset", [0.01, -0.01])
+def test_with_systemd_219_an_edit_is_ordered_within_the_second_of_the_start(tmp_path, offset):
+    (conf := tmp_path / "etcd.conf").touch()
+    at = datetime.fromtimestamp(conf.stat().st_ctime + offset, timezone.utc)
+    log = ["-- Logs begin at Thu 2026-01-01 --", *(f"{at:%b %d %T.%f} a {line}" for line in (START, FLAG, EXITED))]
+    (tmp_path / "journal").write_text("\n".join(log))
+    stand_in(tmp_path / "bin", "journalctl", f'[[ $* == *" short-precise "* ]] && cat {tmp_path}/journal')
+    stand_in(tmp_path / "bin", "systemctl", "echo MemoryLimit=1024; [[ $* != *MemoryMax* ]]")
+    shell = LocalShell(tmp_path / "bin", alone=True, variables={"etcd_config_files": str(conf)})
+    found = parse(shell.run(COMMAND, seconds=30).stdout)
+    assert (found.errors, found.memory_limit) == (("flag provided but not defined: -gone",), 1024)
+    assert (str(conf) in found.changed) is (offset < 0)
 
 
 def test_only_what_changed_after_the_start_counts():
