@@ -28,7 +28,8 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
     """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
     if not isinstance(facts, UnreachableHost):
         return []
-    failure = "This machine cannot be inspected" if facts.is_local else "The host is unreachable over SSH"
+    failure = "The login fails" if facts.alive else "The host is unreachable over SSH"
+    failure = "This machine cannot be inspected" if facts.is_local else failure
     summary = f"{failure}: {facts.reason.rstrip('.')}."
     if not lost:
         remedy = facts.advice

@@ -257,8 +257,10 @@ def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
 
 
 def _with_root_cause(found: Diagnosis, hosts: Hosts) -> Diagnosis:
-    """Return a refusal without the findings that only follow from hidden data. Any other diagnosis stays as it is."""
+    """Replace the findings that only follow from hidden data with that cause. A plan that does not need it stays."""
     problems = tuple(with_hidden_data(found.problems, hosts.reached, hosts.inventory))
+    if found.acts and any(problem.host == found.survivor for problem in problems):
+        return _unproven((), problems)  # The verdict is about what etcd has created below the mount point.
     if found.may_continue or problems == found.problems:
         return found
     headlines = {problem.headline for problem in found.problems}

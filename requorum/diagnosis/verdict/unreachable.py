@@ -38,13 +38,10 @@ def connection_problems(survey: Survey) -> list[Problem]:
 
 
 def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
-    """Return which etcd URLs at these addresses accept connections, and from where; empty if none does."""
-    return " ".join(
-        f"{url} accepts connections from {facts.name}."
-        for facts in reached_hosts(survey)
-        for url in facts.listening_peer_urls
-        if urlsplit(url).hostname in addresses
-    )
+    """Return which etcd URLs at these addresses accept connections, each with one such host; empty if none does."""
+    sources = {url: facts.name for facts in reversed(reached_hosts(survey)) for url in facts.listening_peer_urls}
+    urls = sorted(url for url in sources if urlsplit(url).hostname in addresses)
+    return " ".join(f"{url} accepts connections from {sources[url]}." for url in urls)
 
 
 def is_listening(addresses: Collection[str], survey: Survey) -> bool:

@@ -69,6 +69,13 @@ def test_unreachable_host_keeps_its_flag_next_to_an_unmounted_disk():
     assert "\n  mount /var/lib/etcd\n" in found.advice[0]
 
 
+def test_cluster_below_the_mount_points_is_not_continued():
+    listed = members(*THREE, unstarted=[0])
+    serving = [replace(healthy(n, listed, leader=1), machine=machine(n, **UNMOUNTED)) for n in (1, 2)]
+    found = diagnose(inventory(), survey(stopped(0), *serving))
+    assert (found.verdict, causes(found)) == (Verdict.UNPROVEN, [("data-inaccessible", one) for one in names(1, 2)])
+
+
 def test_dead_disk_can_be_declared_lost():
     assert diagnose(inventory(lost=(1, 2)), survey(leaderless(0), hidden(1), hidden(2))).acts
 

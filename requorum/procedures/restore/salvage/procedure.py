@@ -65,10 +65,10 @@ class SalvageProcedure(RestoreProcedure):
             chosen = None if problems else self._replayer.choose(asked, given, apart, run.inventory)
             found = self._compare(chosen) if chosen else refusal(*problems)
         except SnapshotError as error:
-            if not asked.to_revision:  # The list of snapshots is then the next step.
+            if not asked.to_revision:  # The damage is the cause, and a snapshot is the next step.
                 has_advice = error.problem.code != "nothing-to-replay"
                 problem = error.problem if has_advice else replace(error.problem, remedy="")
-                return ordinary().refused([problem], first=True)
+                return ordinary().refused([problem])
             found = refusal(error.problem)
         found = found.with_plan(replace(found.plan(RestorePlan), is_salvage=True))
         loss = found.possible_loss
