@@ -35,7 +35,7 @@ from requorum.api import (
 )
 
 
-@step(10, "Check the verdict", on=Role.CONTROL_NODE, when=ALWAYS)
+@step(10, "Check the verdict", on=Role.CONTROL_NODE, when=ALWAYS, read_only=True)
 def test_verdict(cluster: Cluster, authority: Authority) -> None:
     """Stop unless the facts from all hosts establish a verdict under which it is safe to continue."""
     diagnosis = cluster.diagnosis
@@ -51,7 +51,7 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
         note_each(authority.missing_ca_notes)
 
 
-@step(12, "Check that the host can be changed", on=Role.AFFECTED, when=ACTS, parallel=True)
+@step(12, "Check that the host can be changed", on=Role.AFFECTED, when=ACTS, parallel=True, read_only=True)
 def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     """Check root access, programs, the service, room for the backup, and that etcd has not been forced manually.
 
@@ -65,7 +65,7 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
         note_each(temporary_space_notes(cluster.run))
 
 
-@step(13, "Check that the host can join", on=Role.INCOMING, when=ACTS, parallel=True)
+@step(13, "Check that the host can join", on=Role.INCOMING, when=ACTS, parallel=True, read_only=True)
 def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     """Check certificates, version, name, clock, disk space, permissions and network before anything changes.
 

@@ -42,7 +42,7 @@ def marked_others(roles: Roles) -> set[str]:
     return set(roles.hosts(Role.MARKED)) - set(roles.hosts(marked_survivor))
 
 
-@step(90, "Check that a rollback is possible", on=Role.CONTROL_NODE, when=ABORT, stage="9 abort")
+@step(90, "Check that a rollback is possible", on=Role.CONTROL_NODE, when=ABORT, stage="9 abort", read_only=True)
 def test_can_roll_back(cluster: Cluster, former_clients: ClientBaselines) -> None:
     """The member list must be the one that the recovery found. Otherwise the point of no return has passed."""
     plan = cluster.run.rollback_plan

@@ -45,7 +45,7 @@ def moved_and_idle(roles: Roles) -> set[str]:
     return set(roles.hosts(Role.MOVED)) - set(roles.hosts(moved_and_voting))
 
 
-@step(13.6, "Check the member's new peer URLs", on=moved_and_serving, when=QUORUM)
+@step(13.6, "Check the member's new peer URLs", on=moved_and_serving, when=QUORUM, read_only=True)
 def test_new_peer_urls(host: Host, cluster: Cluster) -> None:
     """A member that works must not be listed with URLs at which its peers cannot reach it."""
     with precondition("the other members can reach the advertised peer URLs"):

@@ -83,7 +83,7 @@ def quota_other_members(roles: Roles) -> set[str]:
     return set(roles.hosts(quota_members)) - {*roles.hosts(quota_new_members), *done}
 
 
-@step(13.4, "Check that the member can restart", on=quota_members, when=FROM_SURVIVOR, parallel=True)
+@step(13.4, "Check that the member can restart", on=quota_members, when=FROM_SURVIVOR, parallel=True, read_only=True)
 def test_can_restart_with_quota(host: Host, cluster: Cluster) -> None:
     """A running etcd can outlive the files that it was started with."""
     with precondition("etcd would start again after it is stopped"):

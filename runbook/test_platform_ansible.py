@@ -21,7 +21,7 @@ from requorum.api import (
 )
 
 
-@step(16, "Check the Ansible inventory", on=Role.ANSIBLE, when=ACTS)
+@step(16, "Check the Ansible inventory", on=Role.ANSIBLE, when=ACTS, read_only=True)
 def test_ansible_inventory(ansible: AnsibleGroup) -> None:
     """The group [etcd] must be editable without guessing which entry is which host."""
     with precondition("every host that must leave [etcd] can be identified there"):

@@ -20,7 +20,7 @@ from requorum.api import (
 )
 
 
-@step(17, "Check Flannel's configuration", on=Role.FLANNEL, when=ACTS, parallel=True)
+@step(17, "Check Flannel's configuration", on=Role.FLANNEL, when=ACTS, parallel=True, read_only=True)
 def test_flannel(host: Host, flannel: FlannelHosts) -> None:
     """Flannel has its own list of etcd endpoints, and keeps its data in the v2 store."""
     with precondition("flanneld's endpoints are hosts of the inventory, and docker is not waiting for flanneld"):

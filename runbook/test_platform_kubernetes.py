@@ -29,7 +29,7 @@ READY_SECONDS = 240
 """As long as kubeadm's startup probe gives an API server, which first loads every object into its cache."""
 
 
-@step(18, "Check the control plane's manifests", on=Role.KUBERNETES, when=ACTS, parallel=True)
+@step(18, "Check the control plane's manifests", on=Role.KUBERNETES, when=ACTS, parallel=True, read_only=True)
 def test_control_plane(host: Host, control_plane: ControlPlane) -> None:
     """Each pod must have one manifest, and the API server's endpoints must be understood."""
     with precondition("the control plane's pods can be stopped, and its endpoints edited if they list the members"):

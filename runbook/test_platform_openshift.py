@@ -23,7 +23,7 @@ from requorum.api import (
 )
 
 
-@step(15, "Check that the master can be changed", on=Role.MASTERS, when=ACTS, parallel=True)
+@step(15, "Check that the master can be changed", on=Role.MASTERS, when=ACTS, parallel=True, read_only=True)
 def test_master(host: Host, masters: Masters) -> None:
     """The master's etcd endpoints must be understood, and the tools and certificates to query its API must exist."""
     with precondition("the master's endpoints are hosts of the inventory, and it has its tools and certificates"):

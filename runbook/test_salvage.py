@@ -53,7 +53,15 @@ def failed_holders(roles: Roles) -> set[str]:
     return set(roles.hosts(holders)) - set(roles.hosts(serving_holder))
 
 
-@step(18.5, "Check the room for a backup", on=holders, when=RESTORE, parallel=True, stage="1 verify snapshot")
+@step(
+    18.5,
+    "Check the room for a backup",
+    on=holders,
+    when=RESTORE,
+    parallel=True,
+    stage="1 verify snapshot",
+    read_only=True,
+)
 def test_room_for_present_data(host: Host) -> None:
     """A plain restore only moves the data aside, so the earlier checks have not counted a copy."""
     with precondition("the backup directory has room for the present data"):

@@ -61,7 +61,7 @@ def start_once(roles: Roles) -> set[str]:
     return set(roles.hosts(Role.CONTROL_NODE)) if roles.diagnosis.to_start else set()
 
 
-@step(13.5, "Check that the member can reach its peers", on=stopped_members, when=QUORUM, parallel=True)
+@step(13.5, "Check that the member can reach its peers", on=stopped_members, when=QUORUM, parallel=True, read_only=True)
 def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
     """The diagnosis has checked the binary, the disk, the ports and the certificates."""
     with precondition("the host can reach the peer port of every other member"):

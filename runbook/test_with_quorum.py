@@ -40,7 +40,7 @@ def failed_hosts(roles: Roles) -> set[str]:
     return set(roles.hosts(Role.NEW_MEMBERS)) - {one.host for one in roles.diagnosis.replaced}
 
 
-@step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)
+@step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS, read_only=True)
 def test_same_data(cluster: Cluster) -> None:
     """Quorum does not imply equal data: an emptied member may have rejoined under its old ID (etcd issue 10254)."""
     with precondition(

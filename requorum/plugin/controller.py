@@ -39,6 +39,7 @@ from requorum.plugin.output.survey import describe_survey, reporting_progress
 from requorum.plugin.output.terminal import BriefFollower, Follower, display_name
 from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.scheduling import barriers
+from requorum.plugin.scheduling.early import run_early_steps
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
 from requorum.plugin.untested_version import OPTION, UNTESTED_ADVICE, untested_version_note
@@ -129,7 +130,7 @@ class Controller(StepRunner):
         if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
             self._follower = self._new_follower()
             self._follower.start()
-            if self._procedure.must_end_serving and self.run.acts and self.run.inventory.backup.fetch:
+            if self._procedure.must_end_serving and self.run.has_all_locks and self.run.inventory.backup.fetch:
                 self._fetching = BackgroundFetch(self.run)
                 self._fetching.start()
 
@@ -166,12 +167,20 @@ class Controller(StepRunner):
             self._plan_summary = plan_summary(run, is_brief=self._is_brief)  # before the steps change the model
             self._plan_writer = PlanWriter(self._config, run, self.sites)
         if may_change and run.acts:
-            self._approval.require(self.sites)
-            confirm(run, self._config, self._write)
-            locks.lock_all_hosts(run)
-            with reporting_progress(run, self._write, self._status):
-                resurvey_if_stale(run)
-            self._approval.require(self.sites)
+            self._confirm_unless_refused()
+
+    def _confirm_unless_refused(self) -> None:
+        """Get the confirmation and the locks. Neither is needed if a step will refuse before anything can change."""
+        run = self.run
+        with reporting_progress(run, self._write, self._status):
+            if not run_early_steps(self._config, run):
+                return
+        self._approval.require(self.sites)
+        confirm(run, self._config, self._write)
+        locks.lock_all_hosts(run)
+        with reporting_progress(run, self._write, self._status):
+            resurvey_if_stale(run)
+        self._approval.require(self.sites)
 
     def _examine(self, *, may_change: bool) -> None:
         """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""

@@ -9,13 +9,14 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from requorum import invocation
-from requorum.audit.journal.records import CONFIRMATION, Confirmed
+from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
 from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.pytest_output import uncaptured
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.signals import STOP_SIGNALS
+from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import Step
 from requorum.procedures import inspection
 from requorum.procedures.base import Item
@@ -29,6 +30,10 @@ FRESH_SECONDS = 5.0
 
 class SiteSteps(list[Step]):
     """The site's steps, in `Run.local_state`. The confirmation lists them before pytest collects them."""
+
+
+class EarlyResults(dict[str, tuple[list[Record], Failure | None]]):
+    """The records and the failure of each step that ran before the confirmation, by step ID, in `Run.local_state`."""
 
 
 class NotConfirmedError(AdvisedError):
@@ -157,6 +162,7 @@ def resurvey_if_stale(run: Run) -> None:
     if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
         return
     confirmed, recovery = _binding_consequences(run), run.recovery
+    run.local_state.put(EarlyResults())
     inspection.examine(run, may_go_ahead=True)
     inspection.record_verdict(run)
     current = _binding_consequences(run)

@@ -10,7 +10,7 @@ Site steps, other fixtures, marks and another plugin's `pytest_runtest_setup` th
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
 
@@ -72,7 +72,8 @@ class ConcurrentHosts:
 
     def run(self, group: Sequence[pytest.Function], call: Call) -> None:
         """Run every item of the group, whose first is set up, and wait for all. An interruption leaves the threads running."""
-        bodies = {item: self._bind(group[0], self._place_of(item).host) for item in group}
+        kinds = {name: type(value) for name, value in group[0].funcargs.items()}
+        bodies = {item: bind(item.obj, kinds, self._run, self._place_of(item).host) for item in group}
 
         def run_one(item: pytest.Function) -> object:
             with own_step():
@@ -82,16 +83,16 @@ class ConcurrentHosts:
         wait(results.values())
         self._results |= results
 
-    def _bind(self, first: pytest.Function, host: str) -> Callable[[], object]:
-        """Return the step's function with fixtures for a host. They have the types that the first item got."""
 
-        def fixture(name: str) -> object:
-            if name == "target":
-                return host
-            make: Callable[..., object] = type(first.funcargs[name])
-            return make(self._run, host) if name in _OF_A_HOST else make(self._run)
+def bind(function: Callable[..., object], kinds: Mapping[str, type], run: Run, host: str) -> Callable[[], object]:
+    """Return a step's function with fixtures for a host. `kinds` has the type of each fixture."""
 
-        return partial(first.obj, **{name: fixture(name) for name in inspect.signature(first.obj).parameters})
+    def fixture(name: str) -> object:
+        if name == "target":
+            return host
+        return kinds[name](run, host) if name in _OF_A_HOST else kinds[name](run)
+
+    return partial(function, **{name: fixture(name) for name in inspect.signature(function).parameters})
 
 
 def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:

@@ -17,6 +17,7 @@ from requorum.audit.journal.records import (
     PhaseEnded,
     Planned,
     PlannedStep,
+    Record,
     StepBegan,
     StepEnded,
     StepOutcome,
@@ -28,6 +29,7 @@ from requorum.engine.roles import CONTROL_NODE, Role
 from requorum.engine.run import Run
 from requorum.plugin import options
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
+from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import flatten, unique
 from requorum.plugin.scheduling import barriers, selection
 from requorum.plugin.scheduling.barriers import interrupted_by
@@ -190,7 +192,8 @@ class StepRunner:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
         """Run a step. The first item of a parallel step may run it on all its hosts."""
-        if not self._concurrent.has_result(pyfuncitem) and (group := self._concurrent.group_from(pyfuncitem)):
+        has_run = self._concurrent.has_result(pyfuncitem) or self._early_result(pyfuncitem)
+        if not has_run and (group := self._concurrent.group_from(pyfuncitem)):
             self._run_together(group)
         if not self._concurrent.has_result(pyfuncitem):
             context = self._context_of(pyfuncitem)
@@ -202,10 +205,20 @@ class StepRunner:
     @pytest.hookimpl(specname="pytest_pyfunc_call", tryfirst=True)
     def pytest_return_result(self, pyfuncitem: pytest.Function) -> bool | None:
         """Keep pytest from calling a step that has already run, and give it the result instead."""
-        if not self._concurrent.has_result(pyfuncitem):
+        if early := self._early_result(pyfuncitem):
+            records, failure = early
+            for record in records:
+                self.run.journal.add(record)
+            if failure:
+                raise StepFailedError(failure)
+        elif self._concurrent.has_result(pyfuncitem):
+            self._concurrent.result(pyfuncitem)
+        else:
             return None
-        self._concurrent.result(pyfuncitem)
         return True
+
+    def _early_result(self, item: pytest.Item) -> tuple[list[Record], Failure | None] | None:
+        return (self.run.local_state.get(EarlyResults) or EarlyResults()).get(step_id(item.nodeid))
 
     def _context_of(self, item: pytest.Function) -> StepContext:
         context = StepContext(self.run, step_id(item.nodeid), host_of(item), step_of(item).destructive)

@@ -66,6 +66,7 @@ class Step:
     blocks: bool
     survivor_first: bool = False
     stage: str = ""
+    read_only: bool = False
 
 
 @dataclass(frozen=True)
@@ -96,6 +97,7 @@ def step(
     blocks: bool = True,
     survivor_first: bool = False,
     stage: str = "",
+    read_only: bool = False,
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
@@ -113,6 +115,7 @@ def step(
         blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
         survivor_first: finish on the survivor before starting on the other hosts.
         stage: its heading in the report, for a shipped step outside the numbered files that may be the first of a stage.
+        read_only: a shipped step that changes nothing, so it may run before the confirmation. Annotate its fixtures.
 
     Example:
         @step("Notify the team", before="force_new_cluster")
@@ -129,7 +132,7 @@ def step(
         setattr(function, DECLARATION, declared)
         if position is not None and title is not None and on is not None and isinstance(when, Collection):
             definition = Step(
-                position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first, stage
+                position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first, stage, read_only
             )
             setattr(function, ATTRIBUTE, definition)
         return function

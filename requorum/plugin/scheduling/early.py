@@ -1,0 +1,77 @@
+"""Run the steps that only read before the confirmation, so that the operator never confirms a run that they refuse.
+
+Invariant: a step runs early only if no step before it can change anything. Such a step might remove the obstacle, or be
+urgent enough to run in spite of it.
+
+A step that ran early is not run again. In its turn, its records go to the journal and its failure blocks the later steps.
+If the hosts are surveyed again after the confirmation, the results are dropped.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import get_type_hints
+
+import pytest
+from _pytest.python import importtestmodule
+
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import Record
+from requorum.engine.run import Run
+from requorum.plugin import options
+from requorum.plugin.output.confirm import EarlyResults, SiteSteps
+from requorum.plugin.scheduling import selection
+from requorum.plugin.scheduling.concurrent import bind
+from requorum.plugin.steps.failure import Failure, StepFailedError
+from requorum.plugin.steps.step import ATTRIBUTE, Step, StepContext, set_current_step
+from requorum.remote.step_local import own_step
+from requorum.threads import start_daemon
+
+
+class _Notebook(Journal):
+    """Keeps a step's records until its turn."""
+
+    def __init__(self) -> None:
+        self.records: list[Record] = []
+
+    def add(self, record: Record) -> None:
+        self.records.append(record)
+
+
+def run_early_steps(config: pytest.Config, run: Run) -> bool:
+    """Run the leading read-only steps until one fails, and return whether none did."""
+    results, began = run.local_state.put(EarlyResults()), time.monotonic()
+    with suppress(Exception, pytest.skip.Exception):  # Such a step has no result, so pytest runs it and reports why.
+        for function, hosts in _leading_steps(config, run):
+            pending = {host: start_daemon(_run_step, run, function, host) for host in hosts}
+            results.update({f"{function.__name__}[{host}]": one.result() for host, one in pending.items()})
+            if any(failure for _, failure in results.values()):
+                return False
+    run.surveyed_at += time.monotonic() - began  # These steps have never counted towards the age of the survey.
+    return True
+
+
+def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[..., None], list[str]]]:
+    modules = [importtestmodule(path, config) for path in sorted(options.RUNBOOK.glob("test_*.py"))]
+    functions = [one for module in modules for name, one in vars(module).items() if name.startswith("test_")]
+    first_site = min((step.number for step in run.local_state.get(SiteSteps) or ()), default=float("inf"))
+    for function in sorted(functions, key=lambda one: getattr(one, ATTRIBUTE).number):
+        step: Step = getattr(function, ATTRIBUTE)
+        if hosts := [str(host) for host in selection.targets(run, step)]:
+            if not (step.read_only and step.blocks) or step.number > first_site:
+                return
+            yield function, hosts
+
+
+def _run_step(run: Run, function: Callable[..., None], host: str) -> tuple[list[Record], Failure | None]:
+    view, notebook = run.with_diagnosis(run.diagnosis), _Notebook()
+    view.journal = notebook
+    with own_step():
+        set_current_step(StepContext(view, f"{function.__name__}[{host}]", host, is_read_only=True))
+        try:
+            bind(function, get_type_hints(function), run, host)()
+        except StepFailedError as error:
+            return notebook.records, error.failure
+    return notebook.records, None
