@@ -6,6 +6,7 @@ import pickle
 import signal
 import threading
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
@@ -29,6 +30,7 @@ from requorum.plugin.early_changes import EarlyChange, EarlyChangeError
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
+from requorum.plugin.output.alike import with_alike
 from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
 from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flowed, labelled, sentence, unique
@@ -239,14 +241,12 @@ class Controller(StepRunner):
         self._write("")
         total = tally(self.run.journal)
         changes = describe_run_changes(self.run.journal) if total.changed or total.unknown else UNCHANGED
-        self._write(*last_block.outcome_line(self._last_record, changes))
-        verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
-        reasons = [labelled("reason", why), labelled("next", advice)]
-        others = last_block.unshown_refusal(self.run, self._screen.is_shown)
-        lines = [*reasons, *others, *verdict, *self._evidence.lines]
         if self._is_brief:
-            lines = [*self._evidence.lines, *describe_failures(self.run, (), why, advice)]
-        self._write_lines(lines)
+            self._write_last_block(changes, describe_failures(self.run, (), why, advice), [])
+        else:
+            verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
+            others = last_block.unshown_refusal(self.run, self._screen.is_shown)
+            self._write_last_block(changes, [], [labelled("reason", why), labelled("next", advice), *others, *verdict])
         self._has_last_block = True
         self._refused = session
         raise session.Failed(why)  # unlike pytest.exit, this ends the session without a message from pytest
@@ -408,9 +408,12 @@ class Controller(StepRunner):
         """Rewrite the failure blocks that pytest is about to print, so that each message appears only once."""
         if self._config.option.tbstyle in ("no", "line"):  # pytest prints no blocks
             return
+        failures = [attached[0] for attached in map(failure_of, self._failed) if attached]
         for report in self._failed:
             if attached := failure_of(report):
                 failure, run_changes = attached
+                if failure.problems and self._config.option.verbose <= 0:
+                    failure = with_alike(failure, failures)
                 report.longrepr = visible(failure.block(run_changes, self._screen.is_shown))
             self._screen.remember(str(report.longrepr))
 
@@ -424,7 +427,7 @@ class Controller(StepRunner):
         self._has_last_block = True
 
     def _write_brief_ending(self) -> None:
-        """Print the outcome and the evidence, and last whatever the operator has to do."""
+        """Print the outcome and the evidence. Whatever the operator has to do comes last."""
         run, ended, total, counts = self.run, self._last_record, Tally(), list[str]()
         with suppress(JournalError):  # the outcome matters more than the lists of steps
             total = tally(run.journal)
@@ -442,10 +445,16 @@ class Controller(StepRunner):
         for text in unique([self._plan_summary, *others]):
             self._write(f"{text}\n")
         hint = " Add -v to see each change." if self._plan_summary and ended.exit == 0 else ""
-        self._write(*last_block.outcome_line(ended, flowed(self._answer) + hint, self._procedure.terms))
         lines = [*last_block.skipped_steps(total.skipped), *counts, *self._approval.summary()]
         lines += last_block.cluster_state(run, ended, self._final, is_brief=True)
-        self._write_lines([*lines, *self._evidence.lines, *self._plan_lines, *describe_failures(run, failed)])
+        self._write_last_block(flowed(self._answer) + hint, describe_failures(run, failed), lines, self._plan_lines)
+
+    def _write_last_block(self, answer: str, causes: list[str], state: list[str], plan: Sequence[str] = ()) -> None:
+        """Print the outcome. If it has causes, they follow it directly and end the output, so the rest comes first."""
+        rest = [*state, *self._evidence.lines, *plan]
+        self._write_lines(rest if causes else [])
+        self._write(*last_block.outcome_line(self._last_record, answer, self._procedure.terms))
+        self._write_lines(causes or rest)
 
     def _write_lines(self, lines: list[str]) -> None:
         for text in lines:
@@ -473,8 +482,7 @@ class Controller(StepRunner):
         lines += [*last_block.cluster_state(self.run, ended, self._final), *counts]
         lines += [*self._plan_lines, *self._approval.summary()]
         self._write("")
-        self._write(*last_block.outcome_line(ended, self._answer, self._procedure.terms))
-        self._write_lines([*lines, *self._evidence.lines])
+        self._write_last_block(self._answer, [], lines)
 
     def _replace_pytests_counts(self, counts: str, *, is_good: bool) -> None:
         """Put these counts in pytest's last line, where each deferred step would otherwise count as passed."""

@@ -126,7 +126,9 @@ def run(
         checkout: the checkout whose runbook and library run.
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
-    return _finish(lab, words, checkout, environment() | dict(beside or {}), reports)
+    # `-v` shows each host's own text of a finding that hosts share. In a plan, it would add the files' contents too.
+    verbose = {} if "--plan" in arguments else {"PYTEST_ADDOPTS": "-v"}
+    return _finish(lab, words, checkout, environment() | verbose | dict(beside or {}), reports)
 
 
 def run_installed(lab: Lab, venv: Path, directory: Path, *arguments: str) -> Done:

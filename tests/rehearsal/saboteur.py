@@ -61,9 +61,15 @@ _watched = threading.local()
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_sessionstart(session: pytest.Session) -> Iterator[None]:
+    _runs[:] = [run_of(session.config)]  # the read-only steps run before the confirmation, within this hook
+    return (yield)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     global _step
-    _step, _runs[:] = item.name, [run_of(item.config)]
+    _step = item.name
     try:
         return (yield)
     finally:

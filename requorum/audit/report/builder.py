@@ -151,6 +151,8 @@ class _Builder:
                 _add_backup(report.backups, record)
             case records.Ended():
                 report.ended = record
+            case records.CommandRan() if record.step not in self._steps:  # the run ended before its steps were planned
+                self._step("").add(entry)
             case _:
                 self._step(record.step).add(entry)
 

@@ -1,10 +1,11 @@
 """The last block of the output. It starts with the outcome and ends with the path of the report.
 
-After a refusal or a failure, the brief form gives each cause once, and then what to do.
+After a refusal or a failure, the brief form has that path first. Then come the outcome, each cause once, and what to do.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
@@ -15,13 +16,13 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.wording import Routine
 from requorum.engine.run import Run
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
+from requorum.plugin.output.alike import merge_advice, merge_problems
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, grouped, labelled, sentence, unique
 from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.steps.failure import EFFECTS, Failure
 from requorum.problems import Problem
 from requorum.procedures.registry import Procedures
-from requorum.remote import CONTROL_NODE_LABEL
 
 _DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 _TONES = {
@@ -54,10 +55,12 @@ def blocking_problems(run: Run) -> tuple[Problem, ...]:
 def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
     """Return the blocking problems and their advice, except for what a failure block has shown."""
     refusal = Procedures(run).leading.refusal
-    advice: Sequence[str] = refusal.advice if refusal else ()
-    problems = [f"[{p.code}] {p.headline}" for p in blocking_problems(run) if not is_shown(p.headline)]
-    shown = {f"{p.host}: {p.remedy}" for p in blocking_problems(run) if p.remedy and is_shown(p.remedy)}
-    advice = [message for message in unique(advice) if message not in shown and not is_shown(message)]
+    found = blocking_problems(run)
+    unshown = [one for one in merge_problems(found) if not (is_shown(one.headline) or is_shown(one.summary))]
+    problems = [f"[{one.code}] {one.headline}" for one in unshown]
+    shown = tuple(one.remedy for one in found if is_shown(one.remedy))
+    merged = merge_advice((("", text) for text in (refusal.advice if refusal else ())), found)
+    advice = [text for text in merged if not (is_shown(text) or text.endswith(shown))]
     return [labelled(label, *messages) for label, messages in (("reason", problems), ("next", advice)) if messages]
 
 
@@ -157,12 +160,13 @@ def describe_failures(run: Run, failed: Sequence[FailedStep], reason: str = "", 
         lines.append(labelled("cause", *_causes(run, others)))
     if codes := unique(problem.code for problem in (*problems, *others)):
         lines.append(labelled("details", f"  {invocation.subcommand(' '.join(['explain', *codes]))}"))
-    steps = list(unique([advice, *_next_steps([one.failure for one in failed])]))
-    if refusal:
-        given = flatten("\n".join(steps))
-        bare = {f"{one.host}: {one.remedy}": one.remedy for one in refusal.problems}
-        steps += [text for text in unique(refusal.advice) if flatten(bare.get(text, text)) not in given]
-    if steps:
+    texts = [("", advice), *((one.failure.host, text) for one in failed for text in one.failure.next_steps)]
+    texts += [("", text) for text in (refusal.advice if refusal else ())]
+    if steps := merge_advice(texts, [*problems, *blocking_problems(run)]):
+        if run.mode == "recovery" and any(one.decisions for one in blocking_problems(run)):
+            # The last advice has the command that continues. Any other is reduced to its flags.
+            other = re.compile(rf":\n +{re.escape(invocation.command('recovery'))} (.+)")
+            steps = (*(other.sub(r": rerun with `\1`.", text) for text in steps[:-1]), steps[-1])
         lines.append(labelled("next", *map(flowed, steps)))
         # After advice with a command or an option of Requorum, repeating the same command would mislead.
         if run.mode != "checks" and not any(invocation.subcommand("") in text or "`--" in text for text in steps):
@@ -178,11 +182,10 @@ def _describe_step(run: Run, group: Sequence[FailedStep], shown: Sequence[Proble
     details = grouped((text, failure.host) for failure in failures for text in unique(failure.details))
     found = _causes(run, (problem for problem in problems if problem not in shown))
     found += [text if len(where) == len(hosts) else f"{', '.join(where)}: {text}" for text, where in details.items()]
+    if problems and not last.run_changes:
+        return [labelled("cause", *found)] if found else []
     lines = [labelled("failed", f"{last.title}, on {', '.join(hosts)}")]
-    if last.run_changes or not problems:
-        lines += [labelled("expected", last.failure.expected), labelled("found", *(found or ["See above."]))]
-    elif found:
-        lines.append(labelled("cause", *found))
+    lines += [labelled("expected", last.failure.expected), labelled("found", *(found or ["See above."]))]
     if last.run_changes:
         lines.append(labelled("changed", f"{EFFECTS[last.failure.effect]} {last.run_changes}"))
     return lines
@@ -196,19 +199,8 @@ def _causes(run: Run, problems: Iterable[Problem]) -> list[str]:
         {line for line in found.proof if isinstance(line, Routine) or not blocking_problems(run)} if found else set()
     )
     causes = []
-    for (code, summary), same in grouped(((one.code, one.summary), one) for one in problems).items():
-        first, *rest = summary.split("\n")
+    for one in merge_problems(problems):
+        first, *rest = one.summary.split("\n")
         text = flowed("\n".join([first, *(line for line in rest if line not in known)]))
-        merged = replace(same[0], host=", ".join(unique(one.host for one in same)), summary=text)
-        causes.append(f"[{code}] {merged.headline}")
+        causes.append(f"[{one.code}] {replace(one, summary=text).headline}")
     return causes
-
-
-def _next_steps(failures: Sequence[Failure]) -> list[str]:
-    """Return the advice of all failures. Advice that is not for all of their hosts names its own."""
-    everywhere = {failure.host for failure in failures}
-    advice = grouped((text, failure.host) for failure in failures for text in unique(failure.next_steps))
-    return [
-        text if set(hosts) in (everywhere, {CONTROL_NODE_LABEL}) else f"For {', '.join(sorted(set(hosts)))}:\n{text}"
-        for text, hosts in advice.items()
-    ]

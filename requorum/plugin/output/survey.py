@@ -14,7 +14,8 @@ from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import has_restored_data
-from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled, merge_hosts, table
+from requorum.plugin.output.alike import merge_alike
+from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled, table
 from requorum.plugin.output.screen import Write
 from requorum.problems import Problem
 from requorum.procedures.registry import Procedures
@@ -105,9 +106,11 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
     if is_brief:
         heading = labelled("verdict", f"{diagnosis.verdict.value} (cluster {run.inventory.cluster}). {meaning}")
         items = [(label, flowed("\n".join(texts))) for one in procedures for label, *texts in one.inputs()]
-        notable = (("", line) for line in evidence if not isinstance(line, Routine))
-        if merged := merge_hosts(notable, run.inventory.all_names):
-            items.append(("evidence", flowed("\n".join(text for _, text in merged))))
+        notable = [line.partition(": ") for line in evidence if not isinstance(line, Routine)]
+        hosts = run.inventory.all_names
+        pairs = [(one[0], one[2]) if one[0].split(" on ")[-1] in hosts else ("", "".join(one)) for one in notable]
+        if merged := [": ".join(filter(None, pair)) for pair in merge_alike(pairs)]:
+            items.append(("evidence", flowed("\n".join(merged))))
         members = indent(members_table(run), " " * LABEL_WIDTH)
         return [(heading, "bold"), (members, ""), *((labelled(*item), "") for item in items)]
     heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", meaning)

@@ -68,8 +68,9 @@ def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[.
 def _run_step(run: Run, function: Callable[..., None], host: str) -> tuple[list[Record], Failure | None]:
     view, notebook = run.with_diagnosis(run.diagnosis), _Notebook()
     view.journal = notebook
-    with own_step():
-        set_current_step(StepContext(view, f"{function.__name__}[{host}]", host, is_read_only=True))
+    context = StepContext(view, f"{function.__name__}[{host}]", host, is_read_only=True)
+    with own_step(), run.running(context.id, host):
+        set_current_step(context)
         try:
             bind(function, get_type_hints(function), run, host)()
         except StepFailedError as error:

@@ -1,0 +1,76 @@
+"""Show a finding or a remedy once for all the hosts that have it. `-v` and the report have each host's own text."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+
+from requorum.plugin.output.layout import grouped, unique
+from requorum.plugin.steps.failure import Failure
+from requorum.problems import Problem
+from requorum.remote import CONTROL_NODE_LABEL
+
+_INCIDENTAL = re.compile(
+    r"\d\d:\d\d:\d\d(\.\d+)?|\"ts\":[\d.]+"  # times
+    r"|(?<=\w)\[\d+\]|\b(pid|PID|process)[ =]\d+"  # process IDs
+    r"|\b\d+(\.\d+){3}(:\d{5})?|\[[\da-f]*:[\da-f:]+\](:\d{5})?"  # addresses, with any ephemeral port
+)
+
+
+def merge_alike(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Merge the texts of different hosts that say the same. Return the hosts of each text, and the text.
+
+    If the texts are not identical, the first host's stands for all, and the others are named after "likewise".
+    """
+    distinct, seen, keyed = list(dict.fromkeys(pairs)), Counter[tuple[str, str]](), []
+    for host, text in distinct:
+        essence = _essence(text, host, {name for name, _ in distinct}) if host else text
+        seen[host, essence] += 1  # Two texts of one host are two findings.
+        keyed.append(((essence, seen[host, essence], bool(host)), (host, text)))
+    merged = []
+    for same in grouped(keyed).values():
+        shown = same[0][1]
+        others = ", ".join(host for host, text in same if text != shown)
+        hosts = ", ".join(host for host, text in same if text == shown)
+        merged.append((f"{hosts} (likewise {others})" if others else hosts, shown))
+    return merged
+
+
+def _essence(text: str, host: str, hosts: Collection[str]) -> str:
+    """Mask the host's own name and whatever is incidental. In a quoted, indented line, so are the other names."""
+    lines = _INCIDENTAL.sub("*", text).split("\n")
+    for subject in filter(None, hosts):
+        name = subject.split()[-1]  # The evidence names a member too, as in "m1 on etcd-1".
+        pattern = rf"(?<![\w-])({re.escape(name)}|{re.escape(name.partition('.')[0])})(?![\w-])"
+        lines = [re.sub(pattern, "*", line) if subject == host or line.startswith(" ") else line for line in lines]
+    return "\n".join(lines)
+
+
+def merge_problems(problems: Iterable[Problem]) -> tuple[Problem, ...]:
+    """Return each problem once, with all its hosts in `host`, and without its remedy."""
+    by_code = grouped((one.code, (one.host, one.summary)) for one in problems)
+    return tuple(Problem(code, *merged) for code, pairs in by_code.items() for merged in merge_alike(pairs))
+
+
+def merge_advice(texts: Iterable[tuple[str, str]], problems: Sequence[Problem]) -> tuple[str, ...]:
+    """Return each piece of advice once. `texts` has each with the host of its step, and includes the problems' remedies."""
+    pairs: list[tuple[str, str]] = []
+    for host, text in texts:
+        owners = [one for one in problems if one.remedy and one.remedy in (text, re.sub(r"\A.*?:\s", "", text))]
+        pairs += [(one.host, one.remedy) for one in owners] or [("" if host == CONTROL_NODE_LABEL else host, text)]
+    everywhere = {*(host for host, _ in pairs), *(one.host for one in problems)} - {""}
+    advice = []
+    for hosts, text in merge_alike(pairs):
+        is_clear = set(hosts.split(", ")) == everywhere or hosts in text.partition("\n")[0]
+        advice.append(text if is_clear else f"For {hosts}:\n{text}")
+    return unique(advice)
+
+
+def with_alike(failure: Failure, failures: Iterable[Failure]) -> Failure:
+    """Return a failure with the problems and the advice of all hosts on which its phase failed in the same way."""
+    same = [one for one in failures if (one.expected, one.codes) == (failure.expected, failure.codes)]
+    problems = [problem for one in same for problem in one.problems]
+    advice = merge_advice(((one.host, text) for one in same for text in one.next_steps), problems)
+    return replace(failure, problems=merge_problems(problems), next_steps=advice)
