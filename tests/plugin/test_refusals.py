@@ -19,6 +19,7 @@ TYPED = "requorum recover -i inventory.yaml"
 SURVEY = """
 from requorum import invocation, request
 from requorum.engine import locks
+from requorum.engine.comparisons import histories
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.host import Host
 from requorum.platforms.patroni import fixture as patroni
@@ -39,6 +40,10 @@ def probe(own, peer):
     return [peer.surveyed.conf.peer_urls[0].removeprefix("http://")] * (OUTAGE == "blocked port")
 
 
+def unreadable(*arguments):
+    raise histories.DataError("the host is made up")
+
+
 def never_connect(remote):
     raise SystemExit("a made-up host was contacted")
 
@@ -46,6 +51,7 @@ def never_connect(remote):
 invocation.remember(request.Request(typed=tuple(TYPED.split())))
 inspection.examine, Run.inspect_hosts, Remote._connected = REAL_EXAMINE, read_hosts, never_connect
 Cluster.diagnose_again = lambda cluster: replace(cluster.diagnosis, down=False)
+histories.stored_digests = unreadable
 patroni._read_clusters = lambda remote, facts: ()
 Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)
 EtcdMember.unreachable_peer_urls = probe
@@ -162,7 +168,6 @@ def test_pytest_s_form_has_a_shared_finding_once(outage: Project) -> None:
     conftest = outage.folder / "conftest.py"
     conftest.write_text(re.sub(r"invocation.remember.*", "", conftest.read_text()))
     result = outage.run(verdict="two hosts unreachable")
-    print(result.output)
     assert [flatten(result.output).count(text) for text in ("It is unreachable", "Bring the host up")] == [1, 1]
 
 

@@ -127,7 +127,7 @@ def run(
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
     # `-v` shows each host's own text of a finding that hosts share. In a plan, it would add the files' contents too.
-    verbose = {} if "--plan" in arguments else {"PYTEST_ADDOPTS": "-v"}
+    verbose = {} if {"--plan", "-q"} & set(arguments) else {"PYTEST_ADDOPTS": "-v"}
     return _finish(lab, words, checkout, environment() | verbose | dict(beside or {}), reports)
 
 
