@@ -146,7 +146,7 @@ def test_another_pytest_project_is_unaffected(venv: Path, tmp_path: Path) -> Non
 
 def test_a_git_url_installs_a_working_command(tmp_path: Path, here: Path) -> None:
     venv = installs.with_borrowed_dependencies(tmp_path / "venv", installs.git_url(tmp_path / "repository"))
-    call(venv, here, "requorum plan -i prod.yaml").assert_output(REFUSED, "Check the verdict", "requorum explain ")
+    call(venv, here, "requorum plan -i prod.yaml").assert_output(REFUSED, "was changed. cause [", "requorum explain ")
     call(venv, here, "requorum explain host-unreachable").assert_output(0, "host-unreachable")
 
 
@@ -156,7 +156,7 @@ def test_an_editable_install_uses_the_checkouts_runbook(tmp_path: Path, here: Pa
     venv = installs.with_borrowed_dependencies(tmp_path / "venv", "--editable", str(checkout))
     survey = checkout / "runbook/test_1_survey.py"
     survey.write_text(survey.read_text().replace("Check the verdict", "Edited after the install"))
-    call(venv, here, "requorum plan -i prod.yaml").assert_output(
+    call(venv, here, "requorum plan -i prod.yaml -v").assert_output(
         REFUSED, "Edited after the install", f"{here}/reports/"
     )
     assert_other_project_is_unaffected(venv, tmp_path / "other")

@@ -97,7 +97,7 @@ REFUSALS = [
     ("no backup space", (), "Free space there", ""),
     ("outside cause", (), "is masked", ""),
     ("damaged data", (), "rerun with `--fence`", f"--lost {name(1)}"),
-    ("loss to accept", ("--survivor", name(0), "--lost", name(2)), "cause", "--accept-loss"),
+    ("loss to accept", ("--survivor", name(0), "--lost", name(2)), "Only one history can be kept", "--accept-loss"),
 ]
 
 
@@ -116,7 +116,6 @@ def test_a_usual_refusal_is_short_and_needs_no_confirmation(
     outage: Project, kind: str, args: tuple[str, ...], once: str, flags: str
 ) -> None:
     result = outage.run(*args, verdict=kind)
-    print(result.output)
     lines = result.output.replace(str(outage.reports), "reports").splitlines()
     assert (result.exit, outage.records(Confirmed)) == (6, []), result.output
     assert len(lines) <= 25, result.output

@@ -182,9 +182,10 @@ def _describe_step(run: Run, group: Sequence[FailedStep], shown: Sequence[Proble
     details = grouped((text, failure.host) for failure in failures for text in unique(failure.details))
     found = _causes(run, (problem for problem in problems if problem not in shown))
     found += [text if len(where) == len(hosts) else f"{', '.join(where)}: {text}" for text, where in details.items()]
-    if problems and not last.run_changes:
-        return [labelled("cause", *found)] if found else []
     lines = [labelled("failed", f"{last.title}, on {', '.join(hosts)}")]
+    if problems and not last.run_changes:
+        heading = lines if run.mode in ("checks", "preconditions") else []  # Only these go on after a failed step.
+        return [*heading, labelled("cause", *found)] if found else heading
     lines += [labelled("expected", last.failure.expected), labelled("found", *(found or ["See above."]))]
     if last.run_changes:
         lines.append(labelled("changed", f"{EFFECTS[last.failure.effect]} {last.run_changes}"))
