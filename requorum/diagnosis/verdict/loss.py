@@ -48,9 +48,9 @@ class Loss:
         if self.is_kept_by_quorum and not self.has_replaced_writes:
             text = "None. The cluster has quorum."
         if self.earlier:
-            text = lines(*self.earlier, f"Further loss: {text}" if text or self.is_kept_by_quorum else "")
+            text = lines(*self.earlier, f"Further loss: {text}" if text else "")
         if self.other_histories is not None:
-            loses_nothing = self.is_kept_by_quorum and not self.earlier
+            loses_nothing = not text or (self.is_kept_by_quorum and not self.earlier)
             text = lines(self.other_histories, "" if loses_nothing else f"Within the kept history: {text}")
         if self.has_replaced_writes:
             text = lines("Writes that only the replaced members have are lost. Their data is backed up.", text)

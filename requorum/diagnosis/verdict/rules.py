@@ -357,10 +357,9 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     damaged = {facts.name for facts in current if facts.data is not None and facts.data.is_damaged}
     if any(one.name not in damaged for one in hosts.candidates) or hosts.join_rollback is not None:
         return []
-    summary = lines(
-        "No reached host has readable member data.",
-        *(f"{facts.name}: {as_sentence(describe_unusable_data(facts))}" for facts in current),
-    )
+    why = {facts.name: as_sentence(describe_unusable_data(facts)) for facts in current}
+    alike = dict.fromkeys(f"{names_of(f for f in current if why[f.name] == text)}: {text}" for text in why.values())
+    summary = lines("No reached host has readable member data.", *alike)
     remedy = lines(
         "Bring up a host that has data, or restore the cluster from a snapshot with `--restore SNAPSHOT`.",
         "SNAPSHOT is a local file, HOST:PATH, or the directory of a backup.",
