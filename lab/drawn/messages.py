@@ -6,14 +6,15 @@ import re
 from collections.abc import Iterator
 from itertools import zip_longest
 
-PARAGRAPH_WORDS = 16
-"""Consecutive sentences with this many words count as a paragraph. Fewer may rightly recur, as "Then rerun." does."""
+_PARAGRAPH_WORDS, _SENTENCE_WORDS = 14, 20
+"""How long several sentences, or one alone, must be to count as a paragraph. Less may rightly recur, as "Then rerun." does."""
 
 _LABEL = re.compile(r"^(?:\w+(?: \w+)? {2,}(?<=^.{10})|(?:data loss|[A-Z]{9}) )", re.MULTILINE)
 """The label in the left margin of the output."""
 _QUOTED = re.compile(r'\{"|\d\d:\d\d:\d\d\.\d+|\w\[\d+\]: ')
 """Marks a line from a service log, which Requorum did not word."""
-_HOSTS = re.compile(r"^(\[[a-z0-9-]+\] )?(For )?etcd-\d[\w.]*((, | and )etcd-\d[\w.]*)*:")
+_HOSTS = r"(?:For )?etcd-\d[\w.]*(?:(?:, | and )etcd-\d[\w.]*)*:"
+"""The hosts with which a finding or a remedy begins."""
 _GAPS = (
     # Wrapping turns "from  to" into "from to", so the words around a gap have to show it.
     r"\b(from|of|by|than|between|at) (to|and|but)\b(?!-)",
@@ -53,15 +54,21 @@ def _find_bare_labels(text: str) -> Iterator[str]:
 
 def _find_repeats(text: str) -> Iterator[str]:
     """Yield the paragraphs that have occurred before, however they are wrapped and whichever hosts they begin with."""
-    parts = re.split(r"\n\n|(?<=\.)\s|\n(?= *\[)", _LABEL.sub("\n\n", text))
-    sentences = [words for part in parts if (words := _HOSTS.sub("", " ".join(part.split())).split())]
     seen = set[str]()
-    for start in range(len(sentences)):
-        words = []
-        for sentence in sentences[start:]:
-            words += sentence
-            if len(words) >= PARAGRAPH_WORDS:
-                if (paragraph := " ".join(words)) in seen:
-                    yield paragraph
-                seen.add(paragraph)
-                break
+    for part in re.split(
+        rf"\n\n|^ *(?:{_HOSTS}|\[[a-z0-9-]+\] (?:{_HOSTS})?)", _LABEL.sub("\n\n", text), flags=re.MULTILINE
+    ):
+        sentences = re.split(r"(?<=\.) ", " ".join(part.split()))
+        for paragraph in filter(None, (_first_paragraph(sentences[start:]) for start in range(len(sentences)))):
+            if paragraph in seen:
+                yield paragraph
+            seen.add(paragraph)
+
+
+def _first_paragraph(sentences: list[str]) -> str:
+    """Return the fewest leading sentences that count as a paragraph; empty if they are too short."""
+    for count in range(1, len(sentences) + 1):
+        text = " ".join(sentences[:count])
+        if len(text.split()) >= (_PARAGRAPH_WORDS if count > 1 else _SENTENCE_WORDS):
+            return text
+    return ""
