@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
+
 from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.preflight.stopped import START, exit_key
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
+from requorum.facts.marker import Marker
+from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.plugin.output.last_block import describe_failures
 from requorum.procedures import decision, inspection
 from requorum.procedures.outlook import look_ahead
-from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of
+from requorum.procedures.start import StartRepair
+from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
 from tests.unit.diagnosis.generated.model import World
 
 
@@ -33,6 +42,10 @@ class Outcome:
     others: tuple[str, ...] = ()
     joiners: tuple[str, ...] = ()
     removals: tuple[int, ...] = ()
+    output: str = field(default="", compare=False)
+    """The causes and the advice of a refusal, as the terminal shows them."""
+    messages: tuple[str, ...] = field(default=(), compare=False)
+    """The evidence, the possible loss, and the texts of each problem."""
 
     @property
     def salvages(self) -> bool:
@@ -44,23 +57,23 @@ class Outcome:
 def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
     """Return what `requorum recover` with these flags decides in a state."""
     world = World(state)
-    inventory = inventory_of(world)
     try:
-        inventory = with_decisions(inventory, resolve_decisions(inventory, given))
+        inventory = with_decisions(inventory_of(world), resolve_decisions(inventory_of(world), given))
     except DecisionError:
         return Outcome(given, "usage error", ("flags-rejected",))
-    with TemporaryDirectory() as folder, fake_hosts(world):
-        run = Run("recovery", inventory, Path(folder), "r1", "ada@desk", 1, ())
-        inspection._survey(run, may_go_ahead=False)
-        found = decision.conclude(run, decision.give_verdict(run))
+    markers = _after_failed_starts(state.removesuffix(" REMOVED"), inventory) if "TRIED" in world.options else {}
+    with _decided(world, inventory, markers) as (run, found), pytest.MonkeyPatch.context() as patch:
         problems = found.problems
-        asked = look_ahead(run, problems, decision.find_problems).decisions
-        run.close()
+        outlook = look_ahead(run, problems, decision.find_problems)
+        patch.setattr(decision, "look_ahead", lambda *_: outlook)
+        run.adopt(decision._add_outlook(run, found, ()))
+        output = "\n".join(describe_failures(run, ())) if problems else ""
+    texts = (*found.proof, str(found.loss), *(text for one in problems for text in (one.summary, one.remedy)))
     return Outcome(
         given=given,
         verdict=found.verdict.value,
         codes=tuple(sorted({problem.code for problem in problems})),
-        asked=asked,
+        asked=outlook.decisions,
         acts=found.acts,
         forces=found.acts and found.verdict is Verdict.LOST,
         survivor=found.survivor,
@@ -68,4 +81,36 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
         others=found.others,
         joiners=found.joiners,
         removals=tuple(member.id for member in found.removals),
+        output=output,
+        messages=texts,
     )
+
+
+@contextmanager
+def _decided(world: World, inventory: Inventory, markers: Mapping[str, Marker]) -> Iterator[tuple[Run, Diagnosis]]:
+    with TemporaryDirectory() as folder, fake_hosts(world, markers):
+        run = Run("recovery", inventory, Path(folder), "r1", "ada@desk", 1, ())
+        inspection._survey(run, may_go_ahead=False)
+        verdict = decision.give_verdict(run)
+        if StartRepair(view := run.with_diagnosis(verdict)).try_copies():
+            run.survey = view.survey
+            verdict = decision.give_verdict(run)
+        yield run, decision.conclude(run, verdict)
+        run.close()
+
+
+def _after_failed_starts(state: str, inventory: Inventory) -> dict[str, Marker]:
+    """Return the markers of a run that did nothing but start members, if the cause has ended such a start."""
+    world = World(state)
+    with _decided(world, inventory, {}) as (run, found):
+        failed = {name_of(host) for host in world.hosts if host.cause} & set(found.to_start)
+        if not (found.acts and failed) or found.others or found.verdict is Verdict.LOST:
+            return {}
+        marker = run.with_diagnosis(found).marker
+
+    def on_host(name: str) -> Marker:
+        failure = ((exit_key(run.reached[name]), "etcd has exited."),) * (name in failed)
+        repairs = tuple(replace(one, details=failure) if one.name == START else one for one in marker.repairs)
+        return replace(marker, repairs=repairs)
+
+    return {name: on_host(name) for name in found.to_start}

@@ -7,7 +7,7 @@ Any other command, and any read that a real host could not answer, fails the tes
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from urllib.parse import urlsplit
@@ -17,13 +17,14 @@ import pytest
 
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.diagnosis.addresses import is_stalled, with_move
+from requorum.engine import locks
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.survey import histories, surveyor
+from requorum.engine.survey import histories, surveyor, trial
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
-from requorum.etcd.storage.data_dir import Crash, DataDir
+from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.etcd.storage.raft_snapshot import ConfState
@@ -32,7 +33,9 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine.activity import Activity
+from requorum.facts.marker import Marker
 from requorum.facts.network import ports
+from requorum.facts.state import ending
 from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.inventory import Inventory
 from requorum.platforms.patroni import fixture as patroni
@@ -43,6 +46,7 @@ from requorum.procedures.restore.snapshots import search
 from requorum.remote import Remote
 from requorum.remote.result import Result
 from tests.unit import builders
+from tests.unit.diagnosis.generated import journals
 from tests.unit.diagnosis.generated.model import LOCALHOST, Disk, Entry, Host, Peer, World
 
 KEPT_ENTRIES = 60
@@ -65,9 +69,9 @@ def inventory_of(world: World) -> Inventory:
 
 
 @contextmanager
-def fake_hosts(world: World) -> Iterator[None]:
+def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Iterator[None]:
     """Within the block, the product's reads go to the hosts of this world."""
-    fake = FakeHosts(world)
+    fake = FakeHosts(world, markers or {})
     reads = (
         (Remote, "run", lambda remote, command, **_: fake.run(remote.name, command)),
         (Remote, "batch", _unexpected),
@@ -79,7 +83,8 @@ def fake_hosts(world: World) -> Iterator[None]:
         (surveyor, "observe", lambda _, facts: Activity(facts.processes[0]) if facts.processes else None),
         (surveyor, "probe_members", lambda *_: {}),  # The network is intact.
         (surveyor, "locate_member", _locate),
-        (Surveyor, "ending", lambda _, facts: None),
+        (trial, "_try_copy", lambda _, facts: fake.try_copy(facts.name)),
+        (locks, "lock_all_hosts", lambda _: None),
         (Surveyor, "leader_lost", lambda _, facts: None),
         (
             histories,
@@ -104,8 +109,8 @@ def fake_hosts(world: World) -> Iterator[None]:
 
 
 class FakeHosts:
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, world: World, markers: Mapping[str, Marker]) -> None:
+        self._world, self._markers = world, markers
         self._hosts = {name_of(host): host for host in world.hosts if host.is_listed}
 
     def run(self, name: str, command: str) -> Result:
@@ -114,6 +119,8 @@ class FakeHosts:
         if command.startswith("ls ") and command.endswith("/wal"):
             first = self._first_index(host.disk)
             return Result(command, 0, f"{int(first > 1):016x}-{first - 1:016x}.wal\n", "", 0)
+        if command == ending.COMMAND:
+            return Result(command, 0, journals.show_ending(self._world, host, builders.machine(0).clock), "", 0)
         if command.startswith(ports.NAMES):
             running = [one.address for one in self._world.hosts if one.is_running]
             urls = [url(address) for address in running for url in (builders.peer, builders.client)]
@@ -128,21 +135,34 @@ class FakeHosts:
         if host.is_running:
             unit = builders.unit() if api.status else builders.unit(builders.STARTING)
         else:
-            unit = builders.unit(builders.STOPPED if host.condition == "stopped" else builders.CRASHED)
+            unit = builders.unit(builders.CRASHED if host.cause or host.condition != "stopped" else builders.STOPPED)
+        if self._cause_on(host) == "bad-flag":
+            unit = replace(unit, exec_start=f"{unit.exec_start} --{journals.FLAG}")
+        is_unmounted = self._cause_on(host) == "unmounted"
         founders = [one.number for one in self._world.hosts if one.kind != "learner" or one is host]
         listening = frozenset({2379, 2380} if host.is_running else ())
         return builders.facts(
             host.number,
             api=api,
             unit=unit,
+            marker=self._markers.get(name),
             conf=builders.conf(host.address, [host.address] if is_alone else founders),
             machine=builders.machine(
                 host.number,
-                has_wal=host.disk is not None,
+                has_wal=host.disk is not None and not is_unmounted,
+                unmounted=("/var/lib/etcd",) * is_unmounted,
                 ports=listening,
                 addresses=(urlsplit(builders.peer(host.address)).hostname,),
             ),
         )
+
+    def _cause_on(self, host: Host) -> str:
+        return "" if "REMOVED" in self._world.options else host.cause
+
+    def try_copy(self, name: str) -> Trial:
+        if "NO-SANDBOX" in self._world.options:
+            return Trial(obstacle="unshare: Operation not permitted")
+        return Trial(has_started=True) if self._hosts[name].can_start else Trial(crash=self.crash(name))
 
     def crash(self, name: str) -> Crash | None:
         return (
@@ -154,6 +174,8 @@ class FakeHosts:
     def data(self, name: str) -> DataDir:
         host = self._hosts[name]
         assert host.is_reached, f"{name} is unreachable"
+        if self._cause_on(host) == "unmounted":
+            return unreadable(self.facts(name).machine.data_hidden)
         disk, first = host.disk, self._first_index(host.disk)
         if host.kind == "damaged-wal":
             return DataDir(None, self._db(host), "the write-ahead log cannot be read: wrong checksum")
@@ -187,7 +209,7 @@ class FakeHosts:
     def disk(self, name: str) -> Disk:
         host = self._hosts[name]
         assert host.is_reached, f"{name} is unreachable"
-        if host.disk is None or not host.is_readable:
+        if host.disk is None or not host.is_readable or self._cause_on(host) == "unmounted":
             raise DataError(f"on {name}, there is no readable data")
         return host.disk
 

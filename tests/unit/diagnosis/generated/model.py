@@ -4,8 +4,9 @@ A state is one line, with a word for each host and then any options:
 
     current lagging:stopped forced+writes:off PURGED NOSPACE
 
-A word gives the host's data and, after a colon, its condition, which is `running` by default. `+writes` means that
-clients have written to the new history, provided that enough hosts have it for a quorum. Each write creates its own key.
+A word gives the host's data and, after a colon, its condition, which is `running` by default. A condition may
+also be one of CAUSES, which keeps etcd from starting on good data. `+writes` means that clients have written to the new
+history, provided that enough hosts have it for a quorum. Each write creates its own key.
 
 The network is intact within one history. Two histories never mix their entries: where they could, one is stopped.
 """
@@ -55,6 +56,20 @@ OPTIONS = {
     "COMPACTED": "earlier revisions cannot be read",
     "NOSPACE": "the original cluster has this alarm",
     "CORRUPT": "the original cluster has this alarm",
+}
+CAUSES = {
+    "bad-flag": "etcd is given a flag that it does not know",
+    "no-memory": "etcd is killed at its memory limit",
+    "slow-start": "the start takes longer than its timeout",
+    "unmounted": "the data disk is not mounted",
+    "bad-key": "etcd cannot read its private key",
+    "wrapper": "a wrapper script exits without a word",
+}
+CIRCUMSTANCES = {
+    "ONCE": "the cause has ended one start, a while ago; otherwise it ends one every few seconds",
+    "TRIED": "an earlier run has tried those starts, if the same command would",
+    "NO-SANDBOX": "no copy of the data can be started",
+    "REMOVED": "the cause has been removed, and etcd has not been started since",
 }
 
 REVERTED_AT, ELECTION_AT, SNAPSHOT_AT, REMOVALS_AT, LAGGING_AT, END = 70, 100, 120, 170, 190, 200
@@ -151,6 +166,8 @@ class Host:
     kind: str
     has_later_writes: bool
     condition: str
+    cause: str = ""
+    """The one of CAUSES for which it is stopped."""
     disk: Disk | None = None
     is_running: bool = False
     leader: Host | None = None
@@ -190,8 +207,8 @@ class World:
 
     def __init__(self, state: str) -> None:
         self.state = state
-        self.options = {word for word in state.split() if word in OPTIONS}
-        self.hosts = [_parse_host(n, word) for n, word in enumerate(w for w in state.split() if w not in OPTIONS)]
+        self.options = {word for word in state.split() if word in OPTIONS or word in CIRCUMSTANCES}
+        self.hosts = [_parse_host(n, word) for n, word in enumerate(w for w in state.split() if w not in self.options)]
         self.reached = [host for host in self.hosts if host.is_reached]
         for host in self._of_kind("learner")[1:]:
             host.kind = "current"
@@ -202,6 +219,7 @@ class World:
         for host in self.hosts:
             host.disk = self._original_disk(host) if host.kind in ORIGINAL else self._separate_disk(host)
             host.is_running = host.can_start and host.condition in ("running", "hidden", "unlisted-running")
+            host.cause = host.cause if host.can_start else ""
         self._stop_rejected()
         self._elect()
 
@@ -304,6 +322,7 @@ class World:
 def _parse_host(number: int, word: str) -> Host:
     data, _, condition = word.partition(":")
     kind, condition = data.removesuffix("+writes"), condition or "running"
+    cause, condition = (condition, "stopped") if condition in CAUSES else ("", condition)
     if (data not in ORIGINAL and kind not in SEPARATE) or condition not in CONDITIONS:
         raise ValueError(f"{word!r} describes no host")
-    return Host(number, kind, kind != data, condition)
+    return Host(number, kind, kind != data, condition, cause)

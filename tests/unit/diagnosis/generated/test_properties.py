@@ -7,14 +7,17 @@ A failure prints its state in the notation of `model`. To keep that state as a t
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
+from lab.drawn.messages import find_flaws
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.verdict.loss import Loss, Unread
 from tests.unit.diagnosis.generated import fakes
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
@@ -280,6 +283,15 @@ def an_unrelated_cluster_is_touched_only_if_named(world: World) -> Violations:
                     yield plan, "an unrelated cluster is changed"
 
 
+def find_bad_messages(outcomes: Iterable[Outcome]) -> Violations:
+    for outcome in outcomes:
+        yield from ((outcome, flaw) for text in (outcome.output, *outcome.messages) for flaw in find_flaws(text))
+
+
+def messages_are_complete_and_said_once(world: World) -> Violations:
+    return find_bad_messages(one for first in first_commands(world) for one in (first, follow(world, first)))
+
+
 PROPERTIES = (
     any_usable_host_can_be_chosen,
     a_refusal_has_flags_or_an_outside_cause,
@@ -289,6 +301,7 @@ PROPERTIES = (
     members_that_stay_have_one_history,
     nothing_is_forced_next_to_another_quorum,
     an_unrelated_cluster_is_touched_only_if_named,
+    messages_are_complete_and_said_once,
 )
 
 
@@ -307,16 +320,21 @@ def check(find_violations, state: str) -> None:
         raise AssertionError(describe(state, outcome, fault))
 
 
+def drawn(test):
+    """Apply the settings with which states are drawn."""
+    limits = settings(
+        max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "50")),
+        database=None,
+        deadline=None,
+        phases=(Phase.generate, Phase.shrink),
+        report_multiple_bugs=False,
+        suppress_health_check=[HealthCheck.too_slow],
+    )
+    return seed(os.environ.get("REQUORUM_SEED", "1"))(limits(test))
+
+
 @pytest.mark.parametrize("find_violations", PROPERTIES)
-@seed(os.environ.get("REQUORUM_SEED", "1"))
-@settings(
-    max_examples=int(os.environ.get("REQUORUM_EXAMPLES", "50")),
-    database=None,
-    deadline=None,
-    phases=(Phase.generate, Phase.shrink),
-    report_multiple_bugs=False,
-    suppress_health_check=[HealthCheck.too_slow],
-)
+@drawn
 @given(state=states())
 def test_drawn_states(find_violations, state):
     check(find_violations, state)
@@ -343,6 +361,24 @@ def test_ordinary_states_need_no_flag(state, option, members, joiners, forces):
     """The properties about plans would hold trivially if the fake hosts were always refused."""
     outcome = recover(f"{state} {option}")
     assert (outcome.codes, len(outcome.members), len(outcome.joiners), outcome.forces) == ((), members, joiners, forces)
+
+
+def test_no_combination_of_losses_has_an_empty_part():
+    either = (False, True)
+    parts = (
+        ("", "It is kept."),
+        (None, *Unread),
+        ("",),
+        either,
+        ((), ("It was lost.",)),
+        (None, "So is more."),
+        either,
+    )
+    assert [flaw for values in product(*parts) for flaw in find_flaws(str(Loss(*values)))] == []
+
+
+def test_hosts_without_usable_data_share_a_reason():
+    assert "etcd-0.example.com, etcd-2.example.com: Its data is gone." in recover("empty damaged empty").output
 
 
 def test_a_salvage_leaves_out_the_other_history(monkeypatch):

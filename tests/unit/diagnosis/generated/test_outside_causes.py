@@ -1,0 +1,181 @@
+"""A start that fails for a cause outside the data never leads to more than a stopped etcd would.
+
+Each state is compared with the one in which the same hosts are merely stopped, which `test_properties` covers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from requorum.diagnosis.verdict import restart
+from requorum.etcd.storage.data_dir import Crash, Trial
+from requorum.problems import Problem
+from tests.unit.diagnosis.generated import fakes, journals, test_properties
+from tests.unit.diagnosis.generated.adapter import Outcome, recover
+from tests.unit.diagnosis.generated.fakes import name_of
+from tests.unit.diagnosis.generated.model import CAUSES, CIRCUMSTANCES, World
+from tests.unit.diagnosis.generated.test_properties import Violations, check, decode_state, drawn, is_whole, kept_writes
+
+NAMES = {
+    "bad-flag": journals.FLAG,
+    "no-memory": "memory limit",
+    "slow-start": "start timeout",
+    "unmounted": "mount /var/lib/etcd",
+    "bad-key": f"{journals.KEY} (owner root:root, mode 600)",
+    "wrapper": "status 78",
+}
+SPREADS = ("current:{0}", "current current current:{0}", "lagging current:{0} current:{0}", "current:{0} " * 3)
+EXAMPLES = (
+    "current:wrapper empty empty",
+    "current:wrapper current:wrapper empty ONCE TRIED",
+    "current:no-memory current current:off",
+    "current:unmounted current:unmounted lagging:stopped PURGED",
+)
+
+
+def decode_outside_state(choices: bytes) -> str:
+    """Return a state with one cause on one host, a majority or all. In half of them, the data has no unusual fault."""
+    cause, spread, first, mixture, circumstances = choices[:5]
+    words = decode_state(choices[5:]).split()
+    hosts, options = [word for word in words if word.islower()], [word for word in words if word.isupper()]
+    if mixture < 128:
+        hosts = [re.sub(r"^[^:]+", ("current", "lagging", "current", "empty")[len(word) % 4], word) for word in hosts]
+    for index in range(first, first + (1, len(hosts) // 2 + 1, len(hosts))[spread % 3]):
+        hosts[index % len(hosts)] = f"{hosts[index % len(hosts)].partition(':')[0]}:{list(CAUSES)[cause % len(CAUSES)]}"
+    options += [one for bit, one in enumerate(("ONCE", "TRIED", "NO-SANDBOX")) if circumstances >> bit & 1]
+    return " ".join([*hosts, *options])
+
+
+def merely_stopped(world: World) -> World:
+    words = (word for word in world.state.split() if word not in CIRCUMSTANCES)
+    return World(re.sub(f":({'|'.join(CAUSES)})", ":stopped", " ".join(words)))
+
+
+def commands(world: World) -> Iterator[Outcome]:
+    """Yield the outcomes of the plain command, and of the one that it prints."""
+    first = recover(world.state)
+    yield first
+    yield recover(world.state, first.asked)
+
+
+def given_up(world: World, outcome: Outcome) -> set[str]:
+    """Return what an outcome does, or asks for, that leaves data behind."""
+    flags, with_data = outcome.given | outcome.asked, {name_of(host) for host in world.reached if host.has_usable_data}
+    dropped = with_data & {*flags.lost, *flags.replace, *((*outcome.joiners, *outcome.others) * outcome.acts)}
+    actions = {
+        "a forced start": outcome.forces,
+        "a salvage": outcome.salvages or "--to-revision" in outcome.output,
+        "the choice of a survivor": flags.survivor,
+        "a loss": flags.accept_loss,
+    }
+    return {*(action for action, is_taken in actions.items() if is_taken), *(f"dropping {name}" for name in dropped)}
+
+
+def a_failed_start_gives_up_no_data(world: World) -> Violations:
+    """After a failed start, `--survivor` is the operator's way to ask for a forced one. It must not be recommended for that."""
+    needed = {one for outcome in commands(merely_stopped(world)) for one in given_up(world, outcome)}
+    for outcome in commands(world):
+        done = replace(outcome, acts=False, forces=False) if outcome.given.survivor else outcome
+        if needless := given_up(world, done) - needed:
+            yield outcome, f"the failed start leads to {', '.join(sorted(needless))}"
+
+
+def a_refusal_names_the_cause(world: World) -> Violations:
+    outcome, causes = recover(world.state), {host.cause for host in world.hosts if host.cause}
+    is_named = any(NAMES[cause] in " ".join(outcome.output.split()) for cause in causes)
+    if outcome.codes and not is_named and not recover(merely_stopped(world).state).codes:
+        yield outcome, "the cause is not named"
+
+
+def without_the_cause_the_same_command_ends_the_outage(world: World) -> Violations:
+    """The service log and the markers still show the failed starts."""
+    stopped, after = merely_stopped(world), World(f"{world.state} REMOVED")
+    for expected in commands(stopped):
+        outcome = recover(after.state, expected.given)
+        if not expected.codes and outcome.codes:
+            yield outcome, "a cause that has gone prevents the start"
+        elif not expected.codes and not is_whole(after, outcome):
+            yield outcome, "the cluster does not become whole"
+        elif not expected.codes and not kept_writes(stopped, expected) <= kept_writes(after, outcome):
+            yield outcome, "writes are dropped"
+        elif not expected.codes and not given_up(after, outcome) <= given_up(stopped, expected):
+            yield outcome, "a cause that has gone costs data"
+
+
+def messages_are_complete_and_said_once(world: World) -> Violations:
+    return test_properties.find_bad_messages(commands(world))
+
+
+PROPERTIES = (
+    a_failed_start_gives_up_no_data,
+    a_refusal_names_the_cause,
+    without_the_cause_the_same_command_ends_the_outage,
+    messages_are_complete_and_said_once,
+)
+
+
+@pytest.mark.parametrize("find_violations", PROPERTIES)
+@drawn
+@given(state=st.binary(min_size=26, max_size=26).map(decode_outside_state))
+def test_drawn_states(find_violations, state):
+    check(find_violations, state)
+
+
+@pytest.mark.parametrize("state", EXAMPLES)
+def test_examples(state):
+    for find_violations in PROPERTIES:
+        check(find_violations, state)
+
+
+@pytest.mark.parametrize("spread", SPREADS)
+@pytest.mark.parametrize("cause", CAUSES)
+def test_a_lasting_cause_is_refused_until_it_is_removed(cause, spread):
+    """The properties would hold trivially if every such run started etcd again, or if stopped members were replaced."""
+    world = World(state := spread.format(cause))
+    for find_violations in PROPERTIES:
+        check(find_violations, state)
+    refused, ended = recover(state), recover(f"{state} REMOVED")
+    assert refused.codes
+    assert not refused.asked
+    assert (ended.acts, len(ended.members), given_up(world, ended)) == (True, len(world.hosts), set())
+
+
+def _recommend_flags(monkeypatch):
+    explain = restart.exit_problem
+    monkeypatch.setattr(restart, "exit_problem", lambda facts, flags: replace(explain(facts, flags), decisions=flags))
+
+
+def _blame_the_data(monkeypatch):
+    monkeypatch.setattr(fakes.FakeHosts, "try_copy", lambda *_: Trial(crash=Crash("it did not start")))
+
+
+def _say_nothing(monkeypatch):
+    monkeypatch.setattr(restart, "exit_problem", lambda facts, _: Problem("member-exits", facts.name, "It said: "))
+
+
+def _remember_forever(monkeypatch):
+    monkeypatch.setattr(restart, "is_start_futile", lambda facts, **_: facts.ending is not None)
+
+
+@pytest.mark.parametrize("state", ["current current current:wrapper", "current current:wrapper current:wrapper"])
+@pytest.mark.parametrize(
+    ("break_product", "find_violations", "fault"),
+    [
+        (_recommend_flags, a_failed_start_gives_up_no_data, "the failed start leads to"),
+        (_blame_the_data, a_failed_start_gives_up_no_data, "dropping etcd-2"),
+        (_say_nothing, a_refusal_names_the_cause, "the cause is not named"),
+        (_say_nothing, messages_are_complete_and_said_once, "nothing follows"),
+        (_remember_forever, without_the_cause_the_same_command_ends_the_outage, "a cause that has gone"),
+    ],
+)
+def test_each_property_can_fail(break_product, find_violations, fault, state, monkeypatch):
+    break_product(monkeypatch)
+    monkeypatch.setitem(globals(), "recover", recover.__wrapped__)
+    with pytest.raises(AssertionError, match=fault):
+        check(find_violations, state)
