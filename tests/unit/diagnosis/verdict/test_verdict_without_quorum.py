@@ -230,7 +230,7 @@ def test_unproven_when_no_data_can_be_read_says_why() -> None:
     hosts = [facts(n, data=unreadable("the database cannot be read: I/O error")) for n in range(3)]
     found = diagnose(inventory(), survey(*hosts))
     assert found.verdict is Verdict.UNPROVEN
-    assert f"{name(0)}: The database cannot be read: I/O error" in proof(found)
+    assert f"{name(0)}, {name(1)}, {name(2)}: The database cannot be read: I/O error" in proof(found)
 
 
 def five_with(
