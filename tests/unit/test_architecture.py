@@ -54,8 +54,9 @@ def test_the_library_never_asserts() -> None:
 
 
 def test_only_the_executor_applies_changes() -> None:
-    callers = [path for path in files("requorum", "runbook", "checks") if "do" in calls(path)]
-    assert callers == [PROJECT / "requorum/changes/executor.py"]
+    paths = files("requorum", "runbook", "checks")
+    users = [path for path in paths if any(isinstance(one, ast.Attribute) and one.attr == "do" for one in nodes(path))]
+    assert users == [PROJECT / "requorum/changes/executor.py"]
 
 
 def test_steps_and_checks_import_only_the_api() -> None:
