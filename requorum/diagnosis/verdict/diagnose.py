@@ -259,8 +259,9 @@ def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
 def _with_root_cause(found: Diagnosis, hosts: Hosts) -> Diagnosis:
     """Replace the findings that only follow from hidden data with that cause. A plan that does not need it stays."""
     problems = tuple(with_hidden_data(found.problems, hosts.reached, hosts.inventory))
-    if found.acts and any(problem.host == found.survivor for problem in problems):
-        return _unproven((), problems)  # The verdict is about what etcd has created below the mount point.
+    needed = {found.survivor, *(f.name for f in hosts.reached if f.name in found.others and f.machine.inaccessible)}
+    if found.acts and any(problem.host in needed for problem in problems):
+        return _unproven((), problems)  # The plan would keep what is below a mount point, or replace unseen data.
     if found.may_continue or problems == found.problems:
         return found
     headlines = {problem.headline for problem in found.problems}

@@ -36,6 +36,7 @@ EXAMPLES = (
     "current:wrapper current:wrapper empty ONCE TRIED",
     "current:no-memory current current:off",
     "current:unmounted current:unmounted lagging:stopped PURGED",
+    "current:unmounted current:unmounted forced-lagging",
 )
 
 
