@@ -149,10 +149,12 @@ def test_hosts_that_cannot_join_are_left_out_until_they_are_corrected(lab3: Lab)
     stop(lab3, LOST)
     lab3.run("etcd-1", "mv /usr/bin/etcd /root/ && systemctl mask etcd")
     take_port(lab3, "etcd-2", 2380)
-    says = ["etcd is not installed", "systemctl unmask etcd", "Another process listens on port 2380"]
+    says = ["etcd is not installed", "Another process listens on port 2380"]
+    refused(lab3, "lost", ["etcd.service is masked"])  # Its fence would not be loaded.
+    lab3.run("etcd-1", "systemctl unmask etcd")
     leaves_out(lab3, writes, LOST, says)
     refused(lab3, "unfinished", says)
-    lab3.run("etcd-1", "mv /root/etcd /usr/bin/ && systemctl unmask etcd")
+    lab3.run("etcd-1", "mv /root/etcd /usr/bin/")
     leaves_out(lab3, writes, ["etcd-2"], says[-1:], verdict="unfinished")
     lab3.run("etcd-2", "systemctl stop other")
     joins_later(lab3, writes)
@@ -167,7 +169,7 @@ def test_members_are_started_without_a_host_that_cannot_join(lab3: Lab) -> None:
         "etcd-2", "mount -t tmpfs -o size=1m tmpfs /var/lib/etcd && { cat /dev/zero > /var/lib/etcd/db.old; true; }"
     )
     leaves_out(lab3, writes, ["etcd-2"], ["has 0 bytes free"], verdict="restartable")
-    lab3.run("etcd-2", "umount /var/lib/etcd")
+    lab3.run("etcd-2", "rm /var/lib/etcd/db.old && mount -o remount,size=256m /var/lib/etcd")
     joins_later(lab3, writes)
 
 

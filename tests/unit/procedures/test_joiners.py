@@ -21,6 +21,7 @@ from requorum.procedures.registry import uncorrected
 from requorum.remote import Remote
 from requorum.request import Request
 from tests.unit.builders import (
+    STOPPED,
     emptied,
     healthy,
     inventory,
@@ -31,6 +32,7 @@ from tests.unit.builders import (
     recovery_marker,
     stopped,
     survey,
+    unit,
 )
 
 OBSTACLES = {
@@ -99,6 +101,8 @@ def test_the_confirmation_and_the_result_say_why(examine):
 def test_an_obstacle_to_the_fence_still_refuses(examine):
     survivor = (leaderless(0), having(emptied(1)))
     assert not examine(*survivor, having(emptied(2), data_free=0, backup_free=0)).acts
+    masked = replace(having(emptied(2)), unit=unit(STOPPED, load="masked"))
+    assert [one.code for one in examine(*survivor, masked).current_diagnosis.problems] == ["unit-masked"]
     assert remaining(examine(*survivor, having(emptied(2), uid=1000, **NEWER)), 2) == ["not-root"]
 
 
