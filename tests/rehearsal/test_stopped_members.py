@@ -171,7 +171,7 @@ def test_wrapper_that_exits_silently_is_not_blamed_on_the_data(lab3: Lab) -> Non
     says = ["the cause is outside the data", "--replace etcd-2"]
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says[:1])
     lab3.wait_healthy(["etcd-0", "etcd-1"])
-    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="degraded", says=says)
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="unfinished", says=says)
     assert_outcome(run(lab3, "--replace", "etcd-2.example.com"), exit=0, outcome="recovered", verdict="degraded")
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []

@@ -62,10 +62,17 @@ def check_startable(facts: HostFacts) -> list[Problem]:
 
 def has_failed(facts: HostFacts) -> bool:
     """Return whether etcd has failed with its present settings, for a reason that the diagnosis cannot name or repair."""
+    if facts.api.is_healthy or (facts.data and facts.data.crash):
+        return False
     is_failing = bool(_recorded_failure(facts)) or is_crash_looping(facts) or _rejects_setting(facts)
     is_corrected = has_wrong_owner(facts) or facts.certificates.renewed or facts.move or facts.is_disturbed
     is_corrected = is_corrected or facts.unit.forced or facts.unit.forces
-    return is_failing and not (facts.api.is_healthy or is_corrected or check_startable(facts))
+    return is_failing and not is_corrected and not check_startable(facts)
+
+
+def has_crashed_again(facts: HostFacts) -> bool:
+    """Return whether Requorum has started etcd, and it has crashed on data that its peers contradict."""
+    return bool(facts.data and facts.data.crash and _recorded_failure(facts))
 
 
 def is_exiting(facts: HostFacts) -> bool:
@@ -76,9 +83,12 @@ def is_exiting(facts: HostFacts) -> bool:
 def is_crash_looping(facts: HostFacts) -> bool:
     """Return whether etcd's last runs have all failed in one way that its peers cannot have caused."""
     ending = facts.ending
-    if ending is None or ending.changed or ending.times < 2 or "permanently removed" in "".join(ending.errors):
+    if ending is None or ending.changed or "permanently removed" in "".join(ending.errors):
         return False
-    return not ending.has_loaded or bool(causes_of(facts))
+    if causes_of(facts):  # A kubelet may keep no record of earlier ends.
+        return ending.times > 1 or ending.is_restarted
+    is_killed_early = not ending.errors and 0 < ending.seconds < _WAITING_SECONDS
+    return ending.times > 1 and (not ending.has_loaded or is_killed_early)
 
 
 def is_failing_now(facts: HostFacts) -> bool:
@@ -95,7 +105,7 @@ def _rejects_setting(facts: HostFacts) -> bool:
 
 def is_start_futile(facts: HostFacts, *, may_lack_quorum: bool = False) -> bool:
     """Return whether etcd would fail again. With `may_lack_quorum`, this run gives it a quorum that it has not had."""
-    if facts.ending is None or not has_failed(facts) or (facts.data and facts.data.crash):
+    if facts.ending is None or not has_failed(facts):
         return False
     causes = causes_of(facts)
     is_explained = any(cause.is_confirmed and cause.kind != "timeout" for cause in causes)

@@ -19,6 +19,7 @@ from requorum.diagnosis.preflight.stopped import (
     check_startable,
     describe_failure,
     exit_problem,
+    has_crashed_again,
     has_failed,
     has_start_failed,
     is_exiting,
@@ -134,7 +135,8 @@ def check_forceable(outage: Outage) -> list[Problem]:
 def forceable_hosts(outage: Outage) -> frozenset[str]:
     """Return the hosts that may be the survivor. One on which etcd exits is no alternative to that of `--survivor`."""
     typed = outage.hosts.inventory.decisions.survivor
-    exiting = {facts.name for facts in outage.hosts.current if typed and facts.name != typed and is_exiting(facts)}
+    others = (facts for facts in outage.hosts.current if facts.name != outage.hosts.inventory.etcd.survivor)
+    exiting = {facts.name for facts in others if has_crashed_again(facts) or (typed and is_exiting(facts))}
     return (outage.intact | outage.half_forced) - exiting
 
 
@@ -243,6 +245,7 @@ def _find_startable(outage: Outage) -> dict[int, HostFacts]:
         if (facts := voter.facts)
         and expected_host(voter.member, hosts.inventory) in ("", facts.name)
         and can_follow(facts, voter.member, listed, written=True)
+        and not has_crashed_again(facts)
     }
 
 

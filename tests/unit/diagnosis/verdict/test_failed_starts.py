@@ -27,7 +27,11 @@ def failing(host, trial=STARTS, ago=2, **ending):
     return replace(host, ending=ended, data=surveyor.with_trial(host.name, host.data))
 
 
-@pytest.mark.parametrize("ending", [{}, KILLED], ids=["silent", "out of memory"])
+@pytest.mark.parametrize(
+    "ending",
+    [{}, KILLED, {**KILLED, "times": 1, "is_restarted": True}, {**KILLED, "result": "signal", "seconds": 3}],
+    ids=["silent", "out of memory", "one end on record", "killed by something"],
+)
 @pytest.mark.parametrize("state", [stopped, running])
 def test_crash_loop_is_refused_and_no_data_is_given_up(state, ending):
     hosts = [failing(state(n), **ending) for n in range(3)]
@@ -85,6 +89,13 @@ def test_member_is_replaced_only_if_its_copy_crashes():
     (problem,) = diagnosed(healthy(0), after_start(failing(stopped(1), UNTESTED)), healthy(2)).problems
     assert UNTESTED.obstacle in problem.summary
     assert "outside the data" not in problem.summary
+
+
+def test_member_that_peers_contradict_is_started_only_once():
+    host = stopped(1, replace(data(1, last=(2, 105)), crash=Crash("tocommit", is_damaged=False)))
+    assert diagnosed(running(0), host, emptied(2)).to_start == names(1)
+    (problem,) = diagnosed(running(0), after_start(host), emptied(2)).problems
+    assert problem.decisions == Decisions(survivor=name(0))
 
 
 def test_last_member_is_not_forced_into_the_same_failure():
