@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from importlib import import_module
 from pathlib import Path, PurePosixPath
 from types import ModuleType, SimpleNamespace
-from typing import Any
+from typing import Any, get_type_hints
 
 import pytest
 
@@ -36,6 +36,14 @@ def test_every_step_on_a_host_takes_host() -> None:
     on_hosts = [one for one in on_hosts if not getattr(one, ATTRIBUTE).on.endswith("_once")]  # see `Repair.role`
     assert len(on_hosts) > 50
     assert [one.__name__ for one in on_hosts if "host" not in inspect.signature(one).parameters] == []
+
+
+def test_a_read_only_step_has_no_action_and_annotates_its_fixtures() -> None:
+    read_only = [one for one in STEPS if getattr(one, ATTRIBUTE).read_only]
+    assert len(read_only) > 10
+    for one in read_only:
+        assert "action(" not in inspect.getsource(one), one.__name__
+        assert set(inspect.signature(one).parameters) <= set(get_type_hints(one)), one.__name__
 
 
 def local_host(**facts: object) -> Any:
