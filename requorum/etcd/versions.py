@@ -67,6 +67,8 @@ class Capabilities:
     """Permissions are also checked for the lease and the prev_kv of a put in a transaction."""
     checks_replayed_reads: bool
     """The top-level reads of a transaction can fail it even if no client waits for it. Older versions drop them."""
+    ignores_missing_operand: bool
+    """A comparison that lacks the value or number to compare with counts as equal. Later versions compare with zero."""
     counts_nested_puts: bool
     """The NOSPACE alarm also refuses a transaction whose only puts are in nested transactions."""
     rereads_certificates: bool
@@ -107,6 +109,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "checks_nested_txn": (_Range((3, 4, 42), (3, 5)), _Range((3, 5, 28), (3, 6)), _Range((3, 6, 9))),
     "checks_txn_put_options": (_Range((3, 4, 44), (3, 5)), _Range((3, 5, 30), (3, 6)), _Range((3, 6, 11))),
     "checks_replayed_reads": (_Range((3, 7)),),
+    "ignores_missing_operand": (_Range(OLDEST, (3, 3)),),
     "counts_nested_puts": (_Range((3, 5, 33), (3, 6)), _Range((3, 6, 14), (3, 7)), _Range((3, 7, 1))),
     "rereads_certificates": (_Range((3, 2, 19), (3, 3)), _Range((3, 3, 4))),
     "loads_any_snap_file": (_Range((2,), (3, 3, 21)), _Range((3, 4), (3, 4, 8))),

@@ -218,9 +218,18 @@ def as_replayed(txn: Txn, etcd: Capabilities) -> Txn:
     Before 3.7 it drops the top-level reads, though not nested ones (removeNeedlessRangeReqs). Such a read then does not
     fail the transaction, even if its revision is compacted or its sender may not read the key.
     """
+    if etcd.ignores_missing_operand and not all(one.has_operand for one in txn.compares):
+        txn = replace(txn, compares=tuple(one if one.has_operand else _as_equal(one) for one in txn.compares))
     if etcd.checks_replayed_reads:
         return txn
     return replace(txn, success=_without_reads(txn.success), failure=_without_reads(txn.failure))
+
+
+def _as_equal(compare: Compare) -> Compare:
+    """Return a comparison that ends as if both sides were equal: only a test for equality succeeds."""
+    if compare.result in (1, 2, 3):
+        return replace(compare, target=0, result=2, number=0)  # No version is below 0.
+    return replace(compare, result=4)  # An unknown operator always succeeds.
 
 
 def _has_put(txn: Txn, *, nested: bool) -> bool:

@@ -58,6 +58,8 @@ class Compare:
     """0: equal, 1: greater, 2: less, 3: not equal."""
     number: int
     value: bytes
+    has_operand: bool = field(default=True, compare=False)
+    """The request has the number or value. etcd's own client always sends it, even if it is zero."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,7 +253,8 @@ _NUMBER_FIELDS = {0: 4, 1: 5, 2: 6, 4: 8}
 def _compare(one: Message) -> Compare:
     target = one.number(2)
     number = signed(one.number(_NUMBER_FIELDS[target])) if target in _NUMBER_FIELDS else 0
-    return Compare(one.bytes(3), one.bytes(64), target, one.number(1), number, one.bytes(7))
+    has_operand = _NUMBER_FIELDS[target] in one.numbers if target in _NUMBER_FIELDS else 7 in one.repeated
+    return Compare(one.bytes(3), one.bytes(64), target, one.number(1), number, one.bytes(7), has_operand)
 
 
 def _operation(one: Message, depth: int) -> Operation:
