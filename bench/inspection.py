@@ -27,7 +27,7 @@ from lab import LabError, binaries, wait
 
 MAX_RATIO, MAX_SLOWDOWN, MAX_BYTES = 3, 1.5, 300e6
 CASES = ("large", "small-keys", "full-wal")
-_SMALL_VALUE = b"v" * 32
+SMALL_VALUE = b"v" * 32
 _ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.startswith("ETCD")}
 
 
@@ -49,7 +49,7 @@ def main() -> int:
         fill(programs, large := directory / args.size.name.replace(" ", ""), args.size.keys, sizes.value)
         inputs += [(large / name, args.size.keys, MAX_RATIO) for name in ("snapshot.db", "data")]
     if "small-keys" in args.cases:
-        fill(programs, small := directory / f"{args.small_keys}-small-keys", args.small_keys, lambda _: _SMALL_VALUE)
+        fill(programs, small := directory / f"{args.small_keys}-small-keys", args.small_keys, lambda _: SMALL_VALUE)
         inputs.append((small / "snapshot.db", args.small_keys, math.inf))
     if "full-wal" in args.cases:
         fill_wal(programs, wal := directory / f"{args.segments:g}-segments", args.segments)
@@ -121,7 +121,7 @@ def fill_wal(programs: Path, directory: Path, segments: float) -> None:
 def _serving(programs: Path, directory: Path, *flags: str) -> Iterator[str]:
     """Run etcd on `data` in a directory, and yield its address once it has applied its WAL."""
     directory.mkdir(parents=True, exist_ok=True)
-    client, peer = _free_address(), _free_address()
+    client, peer = free_address(), free_address()
     command = [
         str(programs / "etcd"), f"--data-dir={directory / 'data'}", f"--quota-backend-bytes={16 << 30}", *flags,
         f"--listen-client-urls=http://{client}", f"--advertise-client-urls=http://{client}",
@@ -140,7 +140,7 @@ def _run_etcdctl(programs: Path, client: str, *words: str) -> subprocess.Complet
     return subprocess.run(command, env=_ENVIRONMENT, capture_output=True, check=False, timeout=600)
 
 
-def _free_address() -> str:
+def free_address() -> str:
     with socket.socket() as found:
         found.bind(("127.0.0.1", 0))
         return f"127.0.0.1:{found.getsockname()[1]}"

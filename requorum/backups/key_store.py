@@ -44,6 +44,13 @@ class KeyValue:
     value: bytes
     lease: int
 
+    @classmethod
+    def of(cls, record: bytes) -> KeyValue:
+        """Decode a stored record. Raises DataError."""
+        found = parse(record)
+        number = found.number
+        return cls(found.bytes(1), number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+
 
 @dataclass(frozen=True, slots=True)
 class _Index:
@@ -171,9 +178,7 @@ class SnapshotStore:
 
     def _read(self, location: Location) -> KeyValue:
         page, index = divmod(location.place, 1 << _INDEX_BITS)
-        found = parse(self._items_of(page)[index][2])
-        number = found.number
-        return KeyValue(location.key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+        return KeyValue.of(self._items_of(page)[index][2])
 
     @property
     def _bump_record(self) -> int:
@@ -219,14 +224,14 @@ class Location(NamedTuple):
 
     key: bytes
     number: int  # counts all records, in the order of their revisions
-    place: int
+    place: Any  # whatever leads the owner of the index to the record
     size: int  # negative for a deletion
 
 
 class KeyIndex:
     """The keys that exist after some records. Thread-safe. Raises OSError if the temporary file cannot be written."""
 
-    def __init__(self, records: Iterable[tuple[bytes, int, int, int]]) -> None:
+    def __init__(self, records: Iterable[tuple[bytes, int, int | bytes, int]]) -> None:
         """Index records that have the fields of `Location`, and come in the order of their revisions."""
         self._lock = threading.Lock()
         self._sql = sqlite3.connect("", check_same_thread=False)  # SQLite unlinks this file as soon as it has opened it

@@ -13,8 +13,10 @@ from requorum import __version__, bundle, invocation
 from requorum.cli import (
     backup,
     completion,
+    diff,
     explain,
     extract,
+    get,
     history,
     init,
     inspect,
@@ -32,6 +34,8 @@ COMMANDS = {
     "check": pytest_run,
     "backup": backup,
     "inspect": inspect,
+    "get": get,
+    "diff": diff,
     "history": history,
     "plan": pytest_run,
     "recover": pytest_run,
@@ -99,7 +103,7 @@ def _run(words: list[str], program: Sequence[str], document: json_output.Documen
         words = [*words[1:2], "--help"]
     elif words[0].startswith("-") and words[0] not in ("-h", "--help", "--version"):
         parser.error(f"The command comes before {words[0]}, as in `requorum check -i prod.yaml`.")
-    end = words.index("--") if "--" in words else len(words)
+    end = words.index("--") if "--" in words and words[0] not in ("get", "diff") else len(words)
     args, unknown = parser.parse_known_args(words[:end])
     args.document = document
     if "pytest_arguments" in args:

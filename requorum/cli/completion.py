@@ -27,7 +27,7 @@ def run(args: argparse.Namespace) -> int:
     """Print the script. An option whose value is called FILE or DIR completes such names."""
     import shtab
 
-    paths = {"FILE": shtab.FILE, "SNAPSHOT": shtab.FILE, "DIR": shtab.DIRECTORY}
+    paths = dict.fromkeys(("FILE", "SNAPSHOT", "PATH", "OLD", "NEW"), shtab.FILE) | {"DIR": shtab.DIRECTORY}
     for action in _actions(args.root_parser):
         if action.metavar in paths:
             vars(action)["complete"] = paths[action.metavar]

@@ -11,6 +11,7 @@ from pathlib import Path
 from requorum.audit.stdout import show
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
+from requorum.cli.reading import PATH_HELP
 from requorum.imports import quick_imports
 
 DAMAGED = 1
@@ -33,8 +34,7 @@ examples:
 
 def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
-    kinds = "a data directory, a database, a snapshot, a backup, or an archive of these"
-    add("paths", nargs="+", metavar="PATH", type=path_argument, help=kinds)
+    add("paths", nargs="+", metavar="PATH", type=path_argument, help=PATH_HELP)
     add("--identity", action="append", metavar="FILE", help="decrypt a backup with this private key")
     add_option(parser)
 

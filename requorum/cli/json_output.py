@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr, suppress
 from typing import Any, TextIO, cast
 
-from requorum.cli.parser import INTERRUPTED, USAGE_ERROR
+from requorum.cli.parser import INTERRUPTED, TROUBLE, USAGE_ERROR
 
 Document = dict[str, Any]
 
@@ -46,6 +46,8 @@ def run_with_document(command: str, run: Callable[[Document], int]) -> int:
             code = run(document)
     except SystemExit as error:  # a wrong command line
         code = int(error.code or 0)
+        if code == TROUBLE:
+            document["class"] = _CLASSES[USAGE_ERROR]
     except Exception as error:
         outcome = "failed" if isinstance(error, OSError) else "internal error"
         document.update({"class": outcome, "message": f"{type(error).__name__}: {error}"})
@@ -53,14 +55,17 @@ def run_with_document(command: str, run: Callable[[Document], int]) -> int:
     finally:
         common = common_fields(code, "".join(errors.texts), "checks" if command == "check" else "")
         is_printed = _print({"schema": 1, "command": command, **common, **document, "exit": code})
-    return code or int(not is_printed)
+    return TROUBLE if command == "diff" and not is_printed else code or int(not is_printed)
 
 
 def _print(document: Document) -> bool:
     try:
         with open(1, "w", encoding="ascii", closefd=False) as output:
-            output.write(json.dumps(document, default=dataclasses.asdict, indent=2) + "\n")
+            json.dump(document, output, default=dataclasses.asdict, indent=2)
+            output.write("\n")
     except OSError as error:
+        if isinstance(error, BrokenPipeError) and document["command"] == "diff":  # a long list, piped to `head`
+            return True
         sys.stderr.write(f"ERROR: The command has ended, but its JSON document cannot be written: {error.strerror}.\n")
         return False
     return True

@@ -13,10 +13,14 @@ from requorum.parsing.identity import parse_identity_paths
 INTERRUPTED = 2
 USAGE_ERROR = 4
 """The exit code for a wrong command line or inventory. It is pytest's; argparse's own 2 means an interrupted run."""
+TROUBLE = 2
+"""The exit code of `requorum diff` for every failure, as in diff(1)."""
 
 
 class Parser(argparse.ArgumentParser):
-    """A parser that keeps the layout of examples, accepts no abbreviated options and exits with `USAGE_ERROR`."""
+    """A parser that keeps the layout of examples, accepts no abbreviated options and exits with `usage_error`."""
+
+    usage_error = USAGE_ERROR
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter, "allow_abbrev": False, **settings})
@@ -30,7 +34,7 @@ class Parser(argparse.ArgumentParser):
         self.add_argument("-i", "--inventory", action="append", metavar="FILE", type=path_argument, help=text)
 
     def error(self, message: str) -> NoReturn:
-        self.exit(USAGE_ERROR, f"ERROR: {message}\n       See `{self.prog} --help`.\n")
+        self.exit(self.usage_error, f"ERROR: {message}\n       See `{self.prog} --help`.\n")
 
 
 def path_argument(text: str) -> Path:

@@ -158,7 +158,7 @@ def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) 
         needs_login = apply_entries(empty_keyspace(db, lambda key: False), db, kept, commit, version).needs_login
     except DataError:
         return None
-    operations = list(_flattened(requests))
+    operations = list(flattened(requests))
     used = {one.lease for one in operations if isinstance(one, Put | Grant | Revoke)} - {0}
     # With authentication, using a lease needs the permission to write all of its keys.
     asked = used if db.auth else {one.lease for one in requests if isinstance(one, Revoke)} - {0}
@@ -169,11 +169,11 @@ def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) 
     return PendingWrites(db, commit, version, tuple(kept), needs_login, reads, tuple(sorted(asked)), bool(used))
 
 
-def _flattened(requests: Iterable[Request | Operation]) -> Iterator[Request | Operation]:
+def flattened(requests: Iterable[Request | Operation]) -> Iterator[Request | Operation]:
     for one in requests:
         yield one
         if isinstance(one, Txn):
-            yield from _flattened((*one.success, *one.failure))
+            yield from flattened((*one.success, *one.failure))
 
 
 def _reads(operations: list[Request | Operation], revision: int) -> Iterator[str]:

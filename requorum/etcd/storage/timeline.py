@@ -120,7 +120,7 @@ def read_timeline(
     empty = empty_keyspace(db, is_compared) if db else Keyspace(1, 0, {})
     store = _Recorder(empty.revision, empty.compacted, _PackedKeys(), alarms=empty.alarms, wants_value=is_compared)
     store.load(image, max(1, empty.compacted) if with_past else empty.revision)
-    gate = Gate(store, db.auth if db else None, capabilities(version or NEWEST_REHEARSED), _users_and_roles(image))
+    gate = Gate(store, db.auth if db else None, capabilities(version or NEWEST_REHEARSED), read_users_and_roles(image))
     indexes, terms = array("Q", [applied]), array("Q", [(db.term or 0) if db else 0])
     with progress.task("Find the revisions in the WAL", total=total, unit="entries") as task:
         revision = store.revision
@@ -152,7 +152,7 @@ def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], i
     return (lambda key: key in keys or any(key in one for one in ranges)) if ranges else keys.__contains__, count
 
 
-def _users_and_roles(image: Image | None) -> AuthStore:
+def read_users_and_roles(image: Image | None) -> AuthStore:
     """Return the users and roles of a base, even if authentication is disabled. etcd begins at their revision 1."""
     if image is None:
         return AuthStore(1, {}, {})

@@ -1,0 +1,97 @@
+"""Compare `requorum get` and `requorum diff` with restoring a snapshot and asking etcd.
+
+It needs no lab, but root for measuring the memory. It shares its data sets with `bench.inspection`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import math
+import shlex
+import shutil
+import sys
+from pathlib import Path
+from statistics import median
+
+from bench import sizes
+from bench.inspection import MAX_BYTES, SMALL_VALUE, fill, free_address
+from bench.timed import timed
+from lab import LabError, binaries
+
+_ASK_ETCD = """
+PATH=$1:$PATH snapshot=$2 data=$3 client=http://$4 peer=http://$5
+shift 5
+unset "${!ETCD@}"
+"$(command -v etcdutl || echo etcdctl)" snapshot restore "$snapshot" --data-dir "$data" >&2
+etcd --data-dir "$data" --quota-backend-bytes $((16 << 30)) --heartbeat-interval 10 --election-timeout 100 \\
+    --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" 2>/dev/null >&2 &
+trap 'kill -9 $!' EXIT
+until (: < "/dev/tcp/127.0.0.1/${client##*:}") 2>/dev/null; do kill -0 $!; sleep 0.02; done
+etcdctl --endpoints "$client" --dial-timeout 10m --command-timeout 10m get "$@" | cksum
+"""
+"""The election is shortened, so that etcd does not spend its time waiting."""
+
+
+def main() -> int:
+    """Print a table of the results. Return 1 if a target is missed."""
+    parser = argparse.ArgumentParser(prog="python -m bench.reading", description=__doc__)
+    parser.add_argument("directory", type=Path, help="where the data is kept")
+    parser.add_argument("--etcd", default="3.5.30", help="a directory with etcd, etcdctl and etcdutl")
+    parser.add_argument("--size", type=sizes.parse, default="2GB")
+    parser.add_argument("--small-keys", type=int, default=1_000_000)
+    parser.add_argument("--rounds", type=int, default=3, help="0 only writes the data")
+    args = parser.parse_args()
+    programs, directory = Path(binaries.directory(args.etcd)), args.directory.absolute()
+    fill(programs, large := directory / args.size.name.replace(" ", ""), args.size.keys, sizes.value)
+    fill(programs, small := directory / f"{args.small_keys}-small-keys", args.small_keys, lambda _: SMALL_VALUE)
+    if not args.rounds:
+        return 0
+    print("| Input | Command | Requorum / restore and etcdctl | Peak memory |\n| --- | --- | --- | --- |")
+    is_met, one_key = True, [sizes.key(1).decode()]
+    for folder, limit in ((large, 1), (small, math.inf)):
+        snapshot = folder / "snapshot.db"
+        timed(["cksum", str(snapshot)])  # fills the page cache
+        ratio, peak = measure_get(programs, snapshot, one_key, args.rounds)
+        # etcd builds its answer in memory, and cannot send one of more than 2 GiB.
+        everything = ["", "--prefix", *["--keys-only"] * (folder == large)]
+        peaks = [peak, measure_get(programs, snapshot, everything, args.rounds)[1]]
+        alone = [["diff", str(snapshot), str(folder / "data")]]
+        alone += [["get", str(snapshot), "", "--prefix"]] * (folder == large)
+        peaks += [measure_alone(folder.name, words) for words in alone]
+        is_met &= ratio <= limit and max(peaks) <= MAX_BYTES
+    return int(not is_met)
+
+
+def measure_get(programs: Path, snapshot: Path, words: list[str], rounds: int) -> tuple[float, float]:
+    """Run both ways in turns, and compare their output. Print a row, and return the ratio and the memory."""
+    restored, ours, theirs = snapshot.with_name("restored"), [], []
+    for _ in range(rounds):
+        shutil.rmtree(restored, ignore_errors=True)
+        ours.append(timed(_with_checksum(["get", str(snapshot), *words])))
+        places = [str(programs), str(snapshot), str(restored), free_address(), free_address()]
+        theirs.append(timed(["bash", "-eo", "pipefail", "-c", _ASK_ETCD, "bash", *places, *words]))
+        if ours[-1].output != theirs[-1].output:
+            raise LabError(f"get {shlex.join(words)} prints something else than etcdctl for {snapshot}")
+    shutil.rmtree(restored)
+    ratio = median(one.seconds / other.seconds for one, other in zip(ours, theirs, strict=True))
+    seconds = " / ".join(f"{median(one.seconds for one in runs):.1f}" for runs in (ours, theirs))
+    peak, their_peak = (max(one.memory.peak() for one in runs) for runs in (ours, theirs))
+    figures = f"{seconds} s = **{ratio:.2f}** | {peak / 1e6:.0f} / {their_peak / 1e6:.0f} MB"
+    print(f"| {snapshot.parent.name} | `get {shlex.join(words)}` | {figures} |", flush=True)
+    return ratio, peak
+
+
+def measure_alone(name: str, words: list[str]) -> float:
+    """Run a command for which etcd has no counterpart once. Print a row, and return the memory."""
+    run = timed(_with_checksum(words))
+    command, peak = shlex.join(Path(word).name for word in words), run.memory.peak()
+    print(f"| {name} | `{command}` | {run.seconds:.1f} s | {peak / 1e6:.0f} MB |", flush=True)
+    return peak
+
+
+def _with_checksum(words: list[str]) -> list[str]:
+    return ["bash", "-o", "pipefail", "-c", '"$@" | cksum', "bash", sys.executable, "-m", "requorum", *words]
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,100 @@
+"""`requorum diff`: list the keys in which two local copies of etcd's data differ."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from itertools import chain
+from typing import TYPE_CHECKING
+
+from requorum.audit.stdout import write_bytes
+from requorum.cli.json_output import Document, add_option
+from requorum.cli.parser import TROUBLE, Parser, identities_of, path_argument
+from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
+
+if TYPE_CHECKING:
+    from requorum.salvage.reading.difference import Group
+    from requorum.salvage.reading.selection import Selection
+
+SUMMARY = "list the keys that differ between two snapshots"
+USAGE = "%(prog)s OLD NEW [--prefix PREFIX] [--all] [options]"
+DETAILS = """\
+List the keys that were added (+), removed (-) or given another value (~),
+grouped by prefix. This needs no etcd and no root. It changes nothing and
+prints no values."""
+EXAMPLES = """\
+exit codes:
+  0 no key differs   1 keys differ   2 trouble, such as a damaged file
+
+examples:
+  requorum diff nightly.db etcd-copy
+  requorum diff monday.db tuesday.db --prefix /registry/secrets/ --all
+"""
+
+
+def add_arguments(parser: Parser) -> None:
+    parser.usage_error = TROUBLE
+    add = parser.add_argument
+    add("old", metavar="OLD", type=path_argument, help=PATH_HELP)
+    add("new", metavar="NEW", type=path_argument, help="another one")
+    add("--prefix", default="", help="compare only the keys that begin with this")
+    add("--all", action="store_true", help="list every key, instead of one screen")
+    add("--identity", action="append", metavar="FILE", help="decrypt a backup with this private key")
+    add_option(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    code = run_guarded(lambda: _diff(args), args.document)
+    return TROUBLE if code is None else code
+
+
+def _diff(args: argparse.Namespace) -> int:
+    from requorum.audit.text import plural
+    from requorum.salvage.reading.difference import describe, find_differences
+    from requorum.salvage.reading.selection import Selection
+    from requorum.salvage.reading.source import open_source
+
+    prefix, identities, sides = os.fsencode(args.prefix), identities_of(args), dict[str, Selection]()
+    with showing_progress():
+        for name, path in (("old", args.old), ("new", args.new)):
+            with open_source(path, identities) as source:
+                sides[name] = Selection(source, prefix, is_prefix=True, for_digests=True)
+        groups = find_differences(sides["old"], sides["new"], prefix, keep_all=args.all or args.json)
+    heading = []
+    for name, one in sides.items():
+        report_doubts(one)
+        heading.append(
+            f"{name}  {one.source.label}: {plural(len(one), 'key', grouped=True)} at revision {one.revision}"
+        )
+    lines = chain(heading, describe(groups, show_all=args.all))
+    write_bytes(f"{line}\n".encode(sys.stdout.encoding, "backslashreplace") for line in lines)
+    is_damaged = any(one.source.damage for one in sides.values())
+    if args.json:
+        outcome = "damaged" if is_damaged else "different" if groups else "same"
+        message = "Keys differ." if groups else "No key differs."
+        args.document.update({"class": outcome, "message": message, **_as_json(sides, groups)})
+    return TROUBLE if is_damaged else int(bool(groups))
+
+
+def _as_json(sides: dict[str, Selection], groups: list[Group]) -> Document:
+    from requorum.salvage.reading.difference import KINDS
+    from requorum.salvage.reading.etcdctl_output import escape
+
+    document: Document = {
+        name: {
+            "path": one.source.label,
+            "revision": one.revision,
+            "keys": len(one),
+            "damage": one.source.damage,
+            "notes": one.source.notes,
+            "uncertain": [escape(key) for key, _ in one.uncertain],
+        }
+        for name, one in sides.items()
+    }
+    document["prefixes"] = [
+        {"prefix": escape(one.prefix), **{kind: one.counts[sign] for sign, kind in KINDS.items()}} for one in groups
+    ]
+    for sign, kind in KINDS.items():
+        document[kind] = [key for group in groups for key in group.keys[sign]]
+    return document

@@ -1,0 +1,60 @@
+"""What `requorum get` and `requorum diff` have in common: progress, warnings and errors."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING
+
+from requorum.cli.cluster import warn
+from requorum.cli.json_output import Document
+from requorum.cli.salvage import refuse
+
+if TYPE_CHECKING:
+    from requorum.salvage.reading.selection import Selection
+
+PATH_HELP = "a data directory, a database, a snapshot, a backup, or an archive of these"
+
+
+def showing_progress() -> AbstractContextManager[None]:
+    from requorum.audit.progress_display import ProgressDisplay
+
+    return ProgressDisplay(sys.stderr).running() if sys.stderr.isatty() else nullcontext()
+
+
+def report_doubts(found: Selection) -> None:
+    """Print what is damaged, left out or uncertain to standard error."""
+    from requorum.salvage.reading.etcdctl_output import escape
+
+    for label, sentences in (("DAMAGED", found.source.damage), ("note", found.source.notes)):
+        if sentences:
+            warn(label, *sentences)
+    for key, reason in found.uncertain:
+        sys.stderr.write(f"uncertain {escape(key)}: {reason}\n")
+
+
+def run_guarded(read: Callable[[], int], document: Document) -> int | None:
+    """Return the exit code of `read`. If it fails, print why, put the class in `document`, and return None."""
+    from requorum.backups.snapshot_file import SnapshotError
+    from requorum.etcd.storage.errors import DataError
+    from requorum.plugin import signals
+    from requorum.remote import LocalDiskFullError
+
+    signals.install_handlers()
+    try:
+        return read()
+    except SnapshotError as error:
+        refuse(document, "The keys cannot be read. Nothing was changed.", [error.problem])
+        is_damaged = error.problem.code.startswith(("snapshot-damaged", "nothing-to-", "wal-"))
+        document["class"] = "damaged" if is_damaged else "unusable"
+    except (LocalDiskFullError, DataError, OSError) as error:
+        warn("FAILED", "The output is incomplete. Nothing was changed.")
+        if isinstance(error, LocalDiskFullError):
+            warn("reason", error.found)
+            warn("next", error.advice)
+        else:
+            warn("reason", getattr(error, "strerror", "") or str(error))
+            warn("next", "Check the files with `requorum inspect`, and the free space for the output and in TMPDIR.")
+        document["class"] = "failed"
+    return None

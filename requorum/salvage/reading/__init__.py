@@ -1,0 +1,1 @@
+"""Read and compare the keys in local files, without etcd."""

@@ -1,0 +1,83 @@
+"""Compare the keys of two sources. A key has changed if its value differs; revisions and leases do not count."""
+
+from __future__ import annotations
+
+import heapq
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import groupby, islice
+from operator import itemgetter
+
+from requorum import progress
+from requorum.salvage.reading.etcdctl_output import escape
+from requorum.salvage.reading.selection import Selection
+
+KINDS = {"-": "removed", "~": "changed", "+": "added"}
+_LINES = 18
+"""The lines for the groups. With the heading and the totals, they fit a screen of 24."""
+_MAX_GROUPS = 10_000
+_DIRECTORIES = re.compile(rb"/?([^/]+/){0,2}"), re.compile(rb"/?([^/]+/)?")
+"""What a key is grouped by: its first two directories, or the next one after a given prefix."""
+
+
+@dataclass
+class Group:
+    prefix: bytes
+    counts: Counter[str] = field(default_factory=Counter)
+    """The number of keys for each sign."""
+    keys: dict[str, list[str]] = field(default_factory=lambda: {sign: [] for sign in KINDS})
+    """The first keys for each sign, or all of them. They are escaped."""
+
+
+def find_differences(old: Selection, new: Selection, prefix: bytes, *, keep_all: bool) -> list[Group]:
+    """Return the keys that differ, grouped by prefix and in etcd's order."""
+    groups: dict[bytes, Group] = {}
+    for sign, key in _compare(old, new):
+        found = _DIRECTORIES[bool(prefix)].match(key, len(prefix))
+        name = key[: found.end()] if found else prefix
+        if name not in groups:
+            name = name if len(groups) < _MAX_GROUPS else prefix  # This bounds the memory.
+            groups.setdefault(name, Group(name))
+        group = groups[name]
+        group.counts[sign] += 1
+        if keep_all or group.counts[sign] <= _LINES:
+            group.keys[sign].append(escape(key))
+    return [groups[name] for name in sorted(groups)]
+
+
+def _compare(old: Selection, new: Selection) -> Iterator[tuple[str, bytes]]:
+    removed = ((key, "-", digest) for key, digest in old.digests())
+    added = ((key, "+", digest) for key, digest in new.digests())
+    with progress.task("Compare the keys", total=len(old) + len(new), unit="keys") as task:
+        for key, sides in groupby(heapq.merge(removed, added), itemgetter(0)):
+            (_, sign, digest), *other = sides
+            task.advance(1 + len(other))
+            if not other or other[0][2] != digest:
+                yield "~" if other else sign, key
+
+
+def describe(groups: list[Group], *, show_all: bool) -> Iterator[str]:
+    """Yield the lines of the groups and of their total. Unless `show_all` is set, they fit one screen."""
+    shown = groups
+    if not show_all and len(groups) > _LINES:
+        largest = {one.prefix for one in heapq.nlargest(_LINES - 1, groups, key=lambda one: one.counts.total())}
+        shown = [one for one in groups if one.prefix in largest]
+    fitting = (n for n in range(_LINES, 0, -1) if sum(1 + min(n, one.counts.total()) for one in groups) <= _LINES)
+    limit = None if show_all else next(fitting, 0)
+    listed = 0
+    for group in shown:
+        yield f"{escape(group.prefix) or '(no prefix)'}  {_describe_counts(group.counts)}"
+        for line in islice((f"  {sign} {key}" for sign in KINDS for key in group.keys[sign]), limit):
+            listed += 1
+            yield line
+    if len(shown) < len(groups):
+        yield f"and {len(groups) - len(shown):,} more prefixes"
+    total = sum((one.counts for one in groups), Counter[str]())
+    hint = " `--all` lists every key." if listed < total.total() else ""
+    yield f"In all: {_describe_counts(total)}.{hint}" if total else "No key differs."
+
+
+def _describe_counts(counts: Counter[str]) -> str:
+    return ", ".join(f"{counts[sign]:,} {kind}" for sign, kind in KINDS.items() if counts[sign])

@@ -1,0 +1,61 @@
+"""Write keys as `etcdctl get` does."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from collections.abc import Iterator
+
+from requorum.parsing.utf8 import printable
+from requorum.salvage.reading.selection import Selection
+
+
+def escape(data: bytes) -> str:
+    """Return bytes as text without control characters. Backslashes are doubled, so that the text is unambiguous."""
+    text = data.replace(b"\\", b"\\\\").decode(errors="backslashreplace")
+    return text if text.isprintable() else printable(text)
+
+
+def write_simple(found: Selection, *, with_keys: bool, with_values: bool, terminal: str = "") -> Iterator[bytes]:
+    """Yield a line for each key and each value. `terminal` is the encoding of the terminal, if they go to one."""
+    for one in found.key_values():
+        lines = [one.key] if with_keys else []
+        value = one.value if with_values else b""
+        if terminal:
+            lines = [escape(line).encode(terminal, "backslashreplace") for line in (*lines, *value.split(b"\n"))]
+        else:
+            lines.append(value)
+        yield b"\n".join(lines) + b"\n"
+
+
+def write_json(found: Selection, *, with_values: bool) -> Iterator[bytes]:
+    """Yield the parts of one line of JSON. As in Go, a field is omitted if it is zero or empty."""
+    source = found.source
+    ids = {"cluster_id": source.cluster_id, "member_id": source.member_id}
+    yield b'{"header":' + _encode({**ids, "revision": found.revision, "raft_term": source.term})
+    for number, one in enumerate(found.key_values()):
+        fields: dict[str, int | str] = {
+            "key": b64encode(one.key).decode(),
+            "create_revision": one.create_revision,
+            "mod_revision": one.mod_revision,
+            "version": one.version,
+            "value": b64encode(one.value).decode() if with_values else "",
+            "lease": one.lease,
+        }
+        yield (b"," if number else b',"kvs":[') + _encode(fields)
+    yield b'],"count":%d}\n' % len(found) if found else b"}\n"
+
+
+def write_count(found: Selection) -> Iterator[bytes]:
+    """Yield the lines of `--count-only --write-out=fields`."""
+    source = found.source
+    fields = {"ClusterID": source.cluster_id, "MemberID": source.member_id, "Revision": found.revision}
+    for name, value in {**fields, "RaftTerm": source.term, "More": "false", "Count": len(found)}.items():
+        yield f'"{name}" : {value}\n'.encode()
+
+
+_ENCODER = json.JSONEncoder(separators=(",", ":"))
+
+
+def _encode(fields: dict[str, int | str]) -> bytes:
+    return _ENCODER.encode({name: value for name, value in fields.items() if value}).encode()

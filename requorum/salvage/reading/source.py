@@ -1,0 +1,153 @@
+"""Choose the database and the WAL entries from which the keys in a path are read.
+
+Invariant: the entries are known to be committed. Whatever is damaged, guessed or left out is reported with the source.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from requorum.audit.text import plural
+from requorum.backups.database_file import FileImage
+from requorum.etcd.storage.ancestry import count_writes
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.requests import possible_writes, read_request
+from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.salvage.input_files import refusal
+from requorum.salvage.inputs import open_inputs
+from requorum.salvage.inspection.comparison import Comparison, compare
+from requorum.salvage.inspection.member import Inspection, inspect_input
+
+_UNCOMMITTED = "a write to it in the WAL may not have been committed"
+
+
+@dataclass
+class Source:
+    label: str
+    cluster_id: int
+    member_id: int
+    term: int
+    """Like the IDs, this is 0 if the files do not record it."""
+    version: str
+    image: FileImage | None = None
+    """None if the entries begin with the first one of an empty cluster."""
+    entries: Stretch = field(default_factory=Stretch)
+    is_rescued: bool = False
+    damage: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    uncertain: dict[bytes, str] = field(default_factory=dict)
+    """The reason for each key whose value or absence is in doubt."""
+
+
+@contextmanager
+def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
+    """Yield the newest data in a path. Raises SnapshotError, LocalDiskFullError and OSError."""
+    with open_inputs([path], identities) as inputs, closing(ExitStack()) as files:
+        for given in inputs:  # also after an error, which a changing file explains better
+            files.callback(given.require_unchanged)
+        found = [inspect_input(one, files) for one in inputs]
+        comparison = compare(found)
+        _require_one_history(path, found, comparison)
+        newest = max(comparison.newest or found, key=lambda one: (_is_usable(one), not one.damage, one.applied))
+        commit = _find_commit(newest, next(group for group in comparison.histories if newest in group))
+        source = Source(
+            newest.source.label, newest.cluster_id, newest.member_id, newest.last[0], newest.database.etcd_version
+        )
+        for one in found:
+            source.damage += (f"{one.source.label}: {sentence}" for sentence in one.damage)
+            source.notes += one.notes if one is newest and one.may_have_lost_keys else one.source.notes
+        if _is_usable(newest):
+            source.image, entries = newest.database.image, _find_continuation(newest)
+            if len(found) > 1:
+                doubt = "" if comparison.is_shared else " They are not known to be from one cluster."
+                source.notes.append(f"{source.label} was read, as the newest of {len(found)} copies.{doubt}")
+        else:
+            entries = _salvage(source, path, found, files)
+        source.entries = entries.between(0, commit)
+        if source.is_rescued:
+            _doubt_uncommitted(source, newest, commit)
+        elif left_out := describe_writes(entries.between(commit + 1, newest.last[1])):
+            source.notes.append(f"Left out: {left_out} in the WAL that the cluster may or may not have committed.")
+        yield source
+
+
+def describe_writes(entries: Stretch) -> str:
+    """Return a text such as `3 writes`; empty if no entry can change a key."""
+    try:
+        count = count_writes(entries)
+    except DataError:
+        return f"up to {plural(len(entries), 'write', grouped=True)}"
+    return plural(count, "write", grouped=True) if count else ""
+
+
+def _require_one_history(path: Path, found: Sequence[Inspection], comparison: Comparison) -> None:
+    remedy = "\n  ".join(["Give only one of them. Unpack an archive first.", *(one.source.label for one in found)])
+    if comparison.is_shared is False:
+        raise refusal("snapshot-not-found", f"The copies in {path} are from different clusters or histories.", remedy)
+    if comparison.disagreement and not comparison.disagreement.outvoted:
+        raise refusal("members-differ", comparison.disagreement.describe(), remedy)
+
+
+def _find_continuation(one: Inspection) -> Stretch:
+    """Return the entries that follow a member's database without a gap."""
+    following = (part for part in one.stretches if part.first <= one.applied + 1 <= part.last)
+    return next((part.between(one.applied + 1, part.last) for part in following), Stretch())
+
+
+def _is_usable(one: Inspection) -> bool:
+    """Return whether a database is intact, and its WAL leads from it to the last readable entry."""
+    has_lost_keys = one.may_have_lost_keys and one.damage
+    return not (one.database.damage or has_lost_keys) and one.applied + len(_find_continuation(one)) >= one.last[1]
+
+
+def _find_commit(newest: Inspection, members: Sequence[Inspection]) -> int:
+    """Return the last entry that is known to be committed.
+
+    The commit index on disk lags behind. By Raft's rule, an entry is also committed if a majority has it in its own term.
+    """
+    stretches = [part for one in members for part in one.stretches]
+    commit = max((part.commit for part in stretches), default=0)
+    if not newest.log or any(change.index > commit for part in stretches for change in part.changes):
+        return commit
+    voters, term = {one.id for one in newest.members if not one.is_learner}, newest.last[0]
+    ends = {one.member_id: one.last[1] for one in members if one.member_id in voters and one.last[0] == term}
+    shared = sorted(ends.values(), reverse=True)[len(voters) // 2 :]
+    return max([commit, *shared[:1]])
+
+
+def _salvage(source: Source, path: Path, found: Sequence[Inspection], files: ExitStack) -> Stretch:
+    """Give the source the database that `requorum salvage` would choose or rescue. Return the entries after it."""
+    from requorum.salvage.advice import PathAdvice  # Intact files do not need these slow imports.
+    from requorum.salvage.rebuild import open_sources
+    from requorum.salvage.sources import find_writer
+
+    advice = PathAdvice([str(path), "-o", "salvaged.db"])
+    sources = files.enter_context(open_sources([one.source for one in found], advice))
+    has_lost_keys = any(one.may_have_lost_keys and one.damage for one in found)
+    chosen = sources.write_base(sources.rescue() if has_lost_keys else sources.choose(None))
+    if chosen.base:
+        database = Path(chosen.base.local_path)
+        source.image = FileImage(files.enter_context(database.open("rb")))
+    source.version = find_writer(chosen, sources.provider)
+    used = " and ".join(filter(None, (chosen.base.label if chosen.base else "", chosen.wal_label)))
+    source.notes.append(f"The keys were {'rescued' if chosen.rescue else 'read'} from {used}.")
+    source.damage += (*chosen.losses, *sources.describe_unrelated(chosen))
+    if chosen.rescue:
+        source.is_rescued = True
+        source.uncertain = {one.key: one.reason for one in chosen.rescue.uncertain_keys}
+        source.damage.append("Values have no checksums of their own, so any value from a damaged file may be wrong.")
+    return chosen.entries
+
+
+def _doubt_uncommitted(source: Source, newest: Inspection, commit: int) -> None:
+    """Report the entries above the commit index, which a rescue has applied like the others."""
+    for entries in (part.between(commit + 1, part.last) for part in newest.stretches):
+        if writes := describe_writes(entries):
+            source.notes.append(f"The rescue includes {writes} that the cluster may or may not have committed.")
+            requests = (read_request(entry.data) for entry in entries if not entry.type)
+            with suppress(DataError):  # The rescue has reported that, and has not used these entries.
+                for write in (one for request in requests for one in possible_writes(request) if one.key):
+                    source.uncertain.setdefault(write.key, _UNCOMMITTED)
