@@ -101,10 +101,16 @@ def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventor
 
 
 def leaves_out(
-    lab: Lab, writes: Iterable[Write], hosts: Sequence[str], says: Iterable[str], *, verdict: str = "lost"
+    lab: Lab,
+    writes: Iterable[Write],
+    hosts: Sequence[str],
+    says: Iterable[str],
+    *,
+    verdict: str = "lost",
+    inventory: Path | None = None,
 ) -> Done:
     """Assert that a run ends the outage without these hosts, fences them, and gives the reasons before and after."""
-    done, members = run(lab), [host for host in lab.hosts if host.short not in hosts]
+    done, members = run(lab, inventory=inventory), [host for host in lab.hosts if host.short not in hosts]
     says = [*says, "Left out:", f"{len(members)} of {len(lab.hosts)} members are healthy"]
     assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
     assert done.summary["missing"] == [lab.host(host).name for host in hosts]

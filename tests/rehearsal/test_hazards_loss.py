@@ -23,6 +23,7 @@ from tests.rehearsal.hazards import (
     follows,
     healthy,
     healthy_with_writes,
+    leaves_out,
     line_of,
     plans_start,
     put,
@@ -55,18 +56,22 @@ full = pytest.mark.full
 def test_unmounted_data_disk_is_refused(lab3: Lab, tmp_path: Path, declared: bool) -> None:
     """The directory under the mount point is not the member's data. A host that joined there would lose it at boot.
 
-    Declaring the hosts lost gives up the unreadable data. The verdict is then *lost*, but no host may join.
+    Declaring the hosts lost gives up the unreadable data. The survivor then serves, but they may not join.
     """
-    healthy_with_writes(lab3)
+    writes = healthy_with_writes(lab3)
     data = lab3.record.spec.data_dir
     script = f"""systemctl stop etcd; mv {data} /srv/disk
 mkdir {data} && chown etcd: {data} && chmod 700 {data}
 echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-reload"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml") if declared else None
-    says = [f"No file system is mounted at {data}, although one is configured", f"mount {data}", "[data-inaccessible]"]
-    done = refused(lab3, "lost" if declared else "unproven", says, inventory=inventory)
-    assert "--lost etcd" not in done.flat
+    says = [f"No file system is mounted at {data}, although one is configured", f"mount {data}"]
+    if not declared:
+        assert "--lost etcd" not in refused(lab3, "unproven", [*says, "[data-inaccessible]"]).flat
+        return
+    leaves_out(lab3, writes, LOST, says, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
+    for host in LOST:  # If the disk returns after all, its old member must not start.
+        lab3.run(host, f"mount {data} && test -d {data}/member/wal")
+        assert lab3.run(host, "systemctl start etcd; pidof etcd", check=False).stdout == ""
 
 
 @pytest.mark.parametrize(

@@ -98,6 +98,13 @@ def test_the_confirmation_and_the_result_say_why(examine):
     assert f"Left out etcd-2: {reason}\nInstall etcd 3.4 on this host." in ended.awaits
 
 
+def test_a_host_without_its_disk_is_left_out_only_if_it_is_declared_lost(examine):
+    hosts = leaderless(0), having(emptied(1)), having(emptied(2), unmounted=("/var/lib/etcd",))
+    assert [one.code for one in examine(*hosts).current_diagnosis.problems] == ["data-inaccessible"]
+    run = examine(*hosts, flags=Decisions(lost=names(2)))
+    assert (run.acts, run.current_diagnosis.missing, remaining(run, 2)) == (True, names(2), [])
+
+
 def test_an_obstacle_to_the_fence_still_refuses(examine):
     survivor = (leaderless(0), having(emptied(1)))
     assert not examine(*survivor, having(emptied(2), data_free=0, backup_free=0)).acts
