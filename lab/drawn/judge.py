@@ -92,9 +92,13 @@ def find_blame(commands: Sequence[Command], intact: Sequence[Host]) -> list[str]
 
 
 def names_cause(command: Command, cause: str, hindered: Sequence[Host]) -> bool:
-    """Return whether a refusal names each hindered host, and matches the pattern `cause`."""
-    text = " ".join(command.output.partition("REFUSED")[2].split())
-    return command.code == REFUSED and bool(re.search(cause, text)) and all(host.short in text for host in hindered)
+    """Return whether the last block names each hindered host, and matches the pattern `cause`.
+
+    If the cause may have gone, the run has to try a start. It then ends as a failure, and not as a refusal.
+    """
+    outcome = {REFUSED: "REFUSED", 1: "FAILED"}.get(command.code)
+    text = " ".join(f"\n{command.output}".partition(f"\n{outcome} ")[2].split())
+    return bool(re.search(cause, text)) and all(host.short in text for host in hindered)
 
 
 def find_rebuilt(before: Mapping[str, int], after: Mapping[str, int], logs: Mapping[Host, str]) -> list[str]:

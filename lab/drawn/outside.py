@@ -25,7 +25,7 @@ class Cause:
     sign: str
     """Is in the unit's journal once the cause has ended a start."""
     name: str
-    """Matches a refusal that names the cause."""
+    """Matches a message that names the cause."""
 
 
 def cause_on(host: Host, fault: str) -> Cause:

@@ -134,7 +134,7 @@ def _operate(members: Members, written: Written, directory: Path, say: Say) -> O
             hindered = members.having(cause)
             is_overcome = last.code == 0 and all(map(members.has_leader, hindered))
             if not is_overcome and not judge.names_cause(last, cause_on(hindered[0], cause).name, hindered):
-                wrong.append("no refusal names the outside cause and its hosts")
+                wrong.append("the outcome does not name the outside cause and its hosts")
             faults.remove_outside_cause(members)
             say("  The outside cause is removed.")
             # Only a host without power may still need a decision.

@@ -151,12 +151,13 @@ def test_a_command_that_gives_up_intact_data_is_found_out(output: str, is_blamed
     ("code", "output", "is_named"),
     [
         (6, "REFUSED etcd-0, etcd-1: It exited with status\n 78.", True),
-        (1, "REFUSED etcd-0, etcd-1: It exited with status 78.", False),
+        (1, "FAILED etcd-0, etcd-1: It exited with status 78.", True),
+        (0, "RECOVERED etcd-0, etcd-1: It exited with status 78.", False),
         (6, SURVEY + "REFUSED etcd-0: It exited with status 78.", False),
         (6, "REFUSED etcd-0, etcd-1: No cause outside etcd was found.", False),
     ],
 )
-def test_a_refusal_names_the_outside_cause_and_its_hosts(code: int, output: str, is_named: bool) -> None:
+def test_the_outcome_names_the_outside_cause_and_its_hosts(code: int, output: str, is_named: bool) -> None:
     assert judge.names_cause(Command((), code, output), "status 78", HOSTS[:2]) is is_named
 
 
