@@ -45,7 +45,10 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    code = run_guarded(lambda: _diff(args), args.document)
+    try:
+        code = run_guarded(lambda: _diff(args), args.document)
+    except BrokenPipeError:  # The reader of the warnings has left. Python's own exit code would mean that keys differ.
+        return TROUBLE
     return TROUBLE if code is None else code
 
 

@@ -91,7 +91,7 @@ def _refuse_revision(found: Selection, revision: int) -> None:
         return
     fault = "is a future revision" if revision > found.revision else "has been compacted"
     sys.stderr.write(f"Error: etcdserver: mvcc: required revision {fault}\n")
-    warn("note", f"These files have the revisions {max(1, found.compacted)} to {found.revision}.")
+    warn("note", f"The copy that was read has the revisions {max(1, found.compacted)} to {found.revision}.")
 
 
 def _format(found: Selection, args: argparse.Namespace) -> Iterator[bytes]:

@@ -259,6 +259,33 @@ def test_wrong_input_is_refused(recordings, made, run, tmp_path):
     assert (code, out, "different clusters" in errors) == (4, b"", True)
 
 
+def test_the_revisions_of_one_copy_are_not_claimed_for_all(made, run, tmp_path):
+    for name in ("old.db", "new.db"):
+        shutil.copy(made.folder / name, tmp_path)
+    revision = made.old["header"]["revision"]
+    assert run("get", tmp_path / "old.db", "live", "--rev", revision)[0] == 0
+    code, _, errors = run("get", tmp_path, "live", "--rev", revision)
+    assert code == 1
+    assert re.search(r"new\.db was read.* The copy that was read has the revisions", errors)
+
+
+def test_advice_about_a_second_path_names_the_command_that_takes_one(etcds, made, run, tmp_path):
+    data, tool = tmp_path / "data", etcds[0].folder / "etcdctl"
+    command = [tool, "snapshot", "restore", made.folder / "old.db", "--data-dir", data]
+    subprocess.run(command, env={"ETCDCTL_API": "3"}, check=True, capture_output=True)
+    (data / "member/snap/db").unlink()
+    code, out, errors = run("get", data, "live")
+    assert (code, out) == (1, b"")
+    assert "as another path of `requorum salvage`" in errors
+
+
+def test_diff_exits_with_trouble_if_its_warnings_have_no_reader(made, tmp_path):
+    zero(copy := Path(shutil.copy(made.folder / "new.db", tmp_path)), 0, 8192)
+    with start("diff", made.folder / "new.db", copy, stdout=subprocess.DEVNULL) as process:
+        process.stderr.close()
+    assert process.returncode == 2
+
+
 def test_packed_and_encrypted_files_are_read(made, run, tmp_path):
     content, key = (made.folder / "new.db").read_bytes(), tmp_path / "key"
     (tmp_path / "db.gz").write_bytes(gzip.compress(content))

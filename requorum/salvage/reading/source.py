@@ -125,6 +125,8 @@ def _salvage(source: Source, path: Path, found: Sequence[Inspection], files: Exi
     from requorum.salvage.sources import find_writer
 
     advice = PathAdvice([str(path), "-o", "salvaged.db"])
+    advice.naming = "as another path of `requorum salvage`"  # A source has only one path.
+    advice.without_data = "Give another member's data directory, or a snapshot or backup."
     sources = files.enter_context(open_sources([one.source for one in found], advice))
     has_lost_keys = any(one.may_have_lost_keys and one.damage for one in found)
     chosen = sources.write_base(sources.rescue() if has_lost_keys else sources.choose(None))
