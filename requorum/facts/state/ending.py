@@ -182,6 +182,8 @@ def parse(output: str) -> Ending | None:
     if not any(source == "engine" for _, source, _ in events):
         logged = max((at for at, _, text in events if _EXIT.search(text)), default=0)
         events += [event for event in _events_in_states(lines, values) if event[0] >= logged + 1]
+    # If the clock has been set back, older events would otherwise count as the latest.
+    events = [event for event in events if event[0] <= int(values["now"]) + 2]
     runs, is_restarted = _split(sorted(events, key=lambda event: event[0])), "lives" in values
     present = runs.pop() if is_restarted and runs and not runs[-1].end else None
     runs = [run for run in runs if run.has_loaded or (run.end and not run.is_stopped)]

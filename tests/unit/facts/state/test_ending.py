@@ -36,7 +36,7 @@ spec:
 def read(*log, more=(), now=0):
     """Parse a log with one line per second."""
     timed = [f"{datetime.fromtimestamp(T0 + at, timezone.utc):%FT%T%z} a {line}" for at, line in enumerate(log)]
-    return parse("\n".join([*timed, *more, f"now={T0 + (now or len(log))}"]))
+    return parse("\n".join([*timed, *more, f"now={T0 + (now or len(log) or 60)}"]))
 
 
 def ended(ending, **more):
@@ -48,6 +48,11 @@ def test_a_crash_loop_is_seen_while_etcd_is_running():
     more = ["ExecMainCode=0", "Result=success", "MemoryMax=67108864", "MemoryLimit=infinity", "lives=yes"]
     assert read(*log, more=more) == Ending(T0 + 5, 1, signal="KILL", times=3, is_restarted=True, memory_limit=2**26)
     assert read(*log, more=more, now=100) is None
+
+
+def test_ends_from_before_the_clock_was_set_back_are_ignored():
+    assert read(*[START, EXITED] * 3).times == 3
+    assert read(*[START, EXITED] * 3, now=-36_000) is None
 
 
 def test_systemd_219_has_other_words_and_no_limit_is_a_large_number():
