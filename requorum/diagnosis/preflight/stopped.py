@@ -31,6 +31,8 @@ _MOMENT_SECONDS = 15
 """The survey is repeated for this long, so a failure that is still this recent has happened during the run."""
 _WAITING_SECONDS = 10
 """An etcd that has run for this long may have been ended only because it had no quorum."""
+_RESERVED_FILES = 150
+"""etcd does not start unless it may open more files than this."""
 _REJECTED = re.compile(r"(?:not defined:|for flag|for|flags\b.*?) (?:--?|ETCD_)([A-Za-z][\w-]+)")
 """Matches the name of a setting that etcd rejects before it looks at anything else."""
 
@@ -98,8 +100,12 @@ def is_failing_now(facts: HostFacts) -> bool:
 
 
 def _rejects_setting(facts: HostFacts) -> bool:
-    errors = facts.ending.errors if facts.ending and not facts.ending.changed else ()
-    names = (name.lower().replace("_", "-") for line in errors for name in _REJECTED.findall(line))
+    """Return whether etcd has refused to run with a setting or a limit that it still has."""
+    if (ending := facts.ending) is None or ending.changed:
+        return False
+    if 0 < ending.open_files <= _RESERVED_FILES and any(cause.kind == "open-files" for cause in causes_of(facts)):
+        return True
+    names = (name.lower().replace("_", "-") for line in ending.errors for name in _REJECTED.findall(line))
     return any(facts.has_flag(name) or name in facts.conf.settings for name in names)
 
 

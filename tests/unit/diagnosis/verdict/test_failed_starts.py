@@ -77,6 +77,14 @@ def test_old_failure_counts_while_the_rejected_setting_is_there(error):
     assert error in problem.summary
 
 
+def test_old_failure_counts_while_the_limit_on_open_files_rules_out_a_start():
+    error = "file descriptor limit of etcd process is too low; please set higher"
+    low, raised = (failing(stopped(1), ago=3600, times=1, errors=(error,), open_files=limit) for limit in (64, 1024))
+    (problem,) = diagnosed(healthy(0), low, healthy(2)).problems
+    assert "It may open 64 files." in problem.summary
+    assert diagnosed(healthy(0), raised, healthy(2)).acts
+
+
 def test_members_that_are_enough_for_a_quorum_are_started():
     assert diagnosed(stopped(0), failing(stopped(1)), stopped(2)).acts
     assert codes(diagnosed(stopped(0), failing(stopped(1)), failing(stopped(2)))) == ["member-exits"] * 2
