@@ -182,10 +182,10 @@ def copy(snap: str, wal: str, database: str = "", to: str = "$scratch/data") -> 
     match_db = "-false" if database else "-name db"
     copy_db = f'\n  {_CP} {database} "{to}/member/snap/db" || return 1' if database else ""
     return f"""copy_data() {{
-  cd {snap} && find . -maxdepth 1 -type f \\( {match_db} -o -name '*.snap' -o -name '*.snap.db' \\) \
-    -print0 | xargs -0 -r {_CP} -a -t "{to}/member/snap" || return 1{copy_db}
-  cd {wal} && find . -maxdepth 1 -type f -name '*.wal' -print0 |
-    xargs -0 -r {_CP} -a -t "{to}/member/wal" || return 1
+  cd {snap} && find -L . -maxdepth 1 -type f \\( {match_db} -o -name '*.snap' -o -name '*.snap.db' \\) \
+    -print0 | xargs -0 -r {_CP} -aL -t "{to}/member/snap" || return 1{copy_db}
+  cd {wal} && find -L . -maxdepth 1 -type f -name '*.wal' -print0 |
+    xargs -0 -r {_CP} -aL -t "{to}/member/wal" || return 1
 }}
 total=$(du -scbL --exclude='*.tmp' {snap} {wal} 2>/dev/null | tail -n 1 | cut -f 1)
 rq_watch_size "Copy the data to the sandbox" "$total" "{to}" copy_data && cd / || return 1"""

@@ -10,11 +10,12 @@ from requorum.engine.survey.trial import try_copies
 from requorum.etcd.storage.data_dir import DataDir, Trial
 from tests.tail.tail_cluster import Cluster, Etcd, b64
 from tests.tail.tail_host import LocalHost, facts_of
+from tests.unit import builders
 
 
-def trial_of(etcd, data, version):
-    facts = facts_of(data)
-    facts = replace(facts, data=DataDir(None, None, ""), machine=replace(facts.machine, etcd_version=version))
+def trial_of(etcd, data, version, written_by=None):
+    facts, db = facts_of(data), replace(builders.data(0).db, cluster_version=written_by or version)
+    facts = replace(facts, data=DataDir(None, db, ""), machine=replace(facts.machine, etcd_version=version))
     surveyor = Surveyor({facts.name: LocalHost(etcd)}, f"{data}.backup/new")
     trial = try_copies(surveyor, [facts])[facts.name].data.trial
     assert not data.with_suffix(".backup").exists()
@@ -39,7 +40,11 @@ def test_copy_is_blamed_only_if_the_data_is_at_fault(etcds, tmp_path):
             member.client(30).call("kv/put", key=b64(b"key"))
             cluster.kill()
             data = shutil.copytree(member.data, folder / "data")
+        for file in (data / "member/snap/db", *data.glob("member/wal/*.wal")):  # as if moved to another disk
+            file.symlink_to(file.rename(folder / file.name))
+        before = (folder / "db").read_bytes()
         assert trial_of(etcd, data, etcd.version) == Trial(has_started=True)
+        assert (folder / "db").read_bytes() == before
         assert "must be tested with etcd 9.9.9" in trial_of(etcd, data, "9.9.9").obstacle
         killed = wrapped(etcd, folder / "killed", "kill -9 $$")
         assert "without blaming the data" in trial_of(killed, data, etcd.version).obstacle
@@ -48,3 +53,4 @@ def test_copy_is_blamed_only_if_the_data_is_at_fault(etcds, tmp_path):
         with (data / "member/snap/db").open("r+b") as db:
             db.write(bytes(8192))
         assert trial_of(etcd, data, etcd.version).crash, etcd.version
+        assert "the data of etcd 3.1" in trial_of(etcd, data, etcd.version, written_by="3.1.0").obstacle

@@ -1,7 +1,8 @@
 """Ask etcd whether a member's data is at fault, by starting a copy of it in the sandbox.
 
 Invariant: a failure counts against the data only if etcd gives a reason that is not about the host, the files did not
-change while they were copied, and the same binary starts on an empty directory. Any other failure proves nothing.
+change while they were copied, the binary is of the data's release, and it starts on an empty directory. Any other failure
+proves nothing.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from requorum.changes.base import quote
 from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.data_dir import Trial
+from requorum.etcd.versions import release_of, shown
 from requorum.facts.deployment.runtime import TOOL
 from requorum.facts.host import HostFacts
 from requorum.facts.state.service_log import parse_copy_crash
@@ -53,6 +55,9 @@ def _try_copy(surveyor: Surveyor, facts: HostFacts) -> Trial:
             return Trial(obstacle=result.stderr.strip().rpartition("\n")[2].partition(" Rerun.")[0])
         if (crash := parse_copy_crash(log)) is None:
             return Trial(obstacle="the sandbox etcd ended without blaming the data")
+        db, own = facts.data.db if facts.data else None, release_of(facts.machine.etcd_version)
+        if (last := release_of(db.cluster_version if db else "")) and last != own:
+            return Trial(obstacle=f"etcd {shown(own)} may reject it only because it is the data of etcd {shown(last)}")
         if start('rm -r "$scratch/data/member"').exit != 0:
             return Trial(obstacle="this etcd does not start on an empty directory either")
         return Trial(crash=crash)
@@ -74,7 +79,8 @@ done"""
 
 def _script(facts: HostFacts, directory: str, fill: str) -> str:
     """Return the script that starts etcd on what `fill` leaves in the sandbox. It removes the directories that it creates."""
-    scratch, owner = quote(f"{directory}/etcd-scratch-trial"), quote(f"{facts.conf.data_dir}/.")
+    # Hosts may share the directory. A recovery refuses that, but only after this trial.
+    scratch, owner = quote(f"{directory}/etcd-scratch-trial-{facts.name}"), quote(f"{facts.conf.data_dir}/.")
     return with_watch(f"""{TOOL}{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
 ask() {{ until grep -qE '{_HAS_LOADED}' log; do sleep 0.05; done; }}
 try_copy() (
