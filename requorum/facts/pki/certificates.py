@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -102,6 +103,7 @@ for variable in $variables; do
   reads=no; [[ $'\n'$readable$'\n' != *$'\n'"$path"$'\n'* ]] || reads=yes
   [ -e "$path" ] || [ -L "$path" ] || reads=missing
   [[ $reads$variable != yes*KEY_FILE || $(stat -L -c %a "$path") == *0 ]] || reads=open
+  [ $reads != no ] || reads+=$(stat -L --printf ,%U:%G/%a "$path" "$(dirname "$path")" 2>/dev/null | tr ' ' _)
   printf '%s %s %s %s\n' "$variable" "$reads" "$path" "$public"
 done
 [ -z "$etcd_client_cert" ] || echo etcd.auth
@@ -121,6 +123,8 @@ class CertificateFile:
     """The file exists, or a symbolic link of that name does."""
     exposed: bool = False
     """It is a private key with permissions for users other than its owner and group."""
+    access: tuple[str, ...] = ()
+    """The owner and mode of a file that etcd's user cannot read, and those of its directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +158,8 @@ class Certificates:
             Problem(
                 "certificate-unreadable",
                 host,
-                f"{f.path} ({conf.spell(f.setting)}) is missing, or etcd's user cannot read it.",
+                f"{f.path} ({conf.spell(f.setting)}) is missing, or etcd's user cannot read it."
+                + (f" It has {f.access[0]}. Its directory has {f.access[1]}." if len(f.access) == 2 else ""),
                 "Restore the file, or correct its owner and mode.",
             )
             for f in self.files
@@ -394,7 +399,7 @@ def parse(output: str) -> Certificates:
     files, lines = [], output.splitlines()
     for line in (line for line in lines if line != "etcd.auth"):
         fields = line.split(" ")
-        if len(fields) != 4 or fields[0] not in _VARIABLES or fields[1] not in ("yes", "no", "missing", "open"):
+        if len(fields) != 4 or fields[0] not in _VARIABLES or not re.fullmatch("yes|no(,.+)?|missing|open", fields[1]):
             raise ValueError(
                 f"expected the variable, access, path and content of a certificate file, found {line[:200]!r}"
             )
@@ -404,7 +409,9 @@ def parse(output: str) -> Certificates:
         except ValueError as error:
             raise ValueError(f"expected a certificate file in base64, found {line[:200]!r} ({error})") from None
         readable = access in ("yes", "open")
-        files.append(CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open"))
+        owners = tuple(f"owner {one.replace('/', ', mode ')}" for one in access.split(",")[1:])
+        file = CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open", owners)
+        files.append(file)
     return Certificates(tuple(files), "etcd.auth" in lines)
 
 

@@ -41,6 +41,17 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
     assert problem.remedy.splitlines()[-1] == "chmod o= /a.key"
 
 
+def test_an_unreadable_key_is_named_with_its_owner_and_mode(tmp_path: Path) -> None:
+    (key := tmp_path / "peer.key").touch(0o600)
+    tmp_path.chmod(0o750)
+    loop = certificates.COMMAND.partition("\nuser=")[2]
+    fakes = "systemctl() { echo User=etcd; }; runuser() { :; }"
+    script = f"{fakes}\nvariables=ETCD_PEER_KEY_FILE etcd_peer_key_file={key}\nuser={loop}"
+    problem = certificates.parse(LocalShell().run(script, seconds=30).stdout).problems(HTTPS, NOW)[0]
+    owner = f"owner {key.owner()}:{key.group()}"
+    assert problem.summary.endswith(f"It has {owner}, mode 600. Its directory has {owner}, mode 750.")
+
+
 def test_files_about_to_be_issued_are_not_reported() -> None:
     """Both certificates, both keys and the CA bundle are missing."""
     member_files = files(None, None)
