@@ -160,7 +160,7 @@ class _Run:
             self.end = replace(end, status=None if name else number, signal=name, result=result)
         elif "OOM killer" in text or (source, text.strip()) == ("engine", "oom"):
             self.end = replace(end, result="oom-kill")
-        elif "start operation timed out" in text.lower():
+        elif re.search("(?i)start(-pre)? operation timed out", text):
             self.end = replace(end, result="timeout")
         elif (found := _RESULT.search(text)) and not end.result and "start-limit" not in found[1]:
             self.end = replace(end, result=found[1])

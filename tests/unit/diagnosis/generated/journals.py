@@ -24,7 +24,11 @@ def _fatal(error: str) -> str:
 _LAST_LINES = {
     "bad-flag": _exit(2, f"flag provided but not defined: -{FLAG}", "Usage:"),
     "no-memory": [f"{_EXITED}killed, status=9/KILL", f"{_FAILED}'signal'."],
-    "slow-start": ["systemd[1]: etcd.service: start operation timed out. Terminating.", f"{_FAILED}'timeout'."],
+    "slow-start": [
+        "systemd[1]: etcd.service: start-pre operation timed out. Terminating.",
+        "systemd[1]: etcd.service: Control process exited, code=killed, status=15/TERM",
+        f"{_FAILED}'timeout'.",
+    ],
     "unmounted": _exit(1, _fatal("cannot access data directory: open /var/lib/etcd/.touch: permission denied")),
     "bad-key": _exit(1, _fatal(f"open {KEY}: permission denied")),
     "wrapper": _exit(78),
