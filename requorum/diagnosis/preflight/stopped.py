@@ -33,6 +33,8 @@ _WAITING_SECONDS = 10
 """An etcd that has run for this long may have been ended only because it had no quorum."""
 _RESERVED_FILES = 150
 """etcd does not start unless it may open more files than this."""
+_IDLE_BYTES = 64 << 20
+"""A memory limit that exceeds the database by less than this is tight."""
 _REJECTED = re.compile(r"(?:not defined:|for flag|for|flags\b.*?) (?:--?|ETCD_)([A-Za-z][\w-]+)")
 """Matches the name of a setting that etcd rejects before it looks at anything else."""
 
@@ -100,10 +102,15 @@ def is_failing_now(facts: HostFacts) -> bool:
 
 
 def _rejects_setting(facts: HostFacts) -> bool:
-    """Return whether etcd has refused to run with a setting or a limit that it still has."""
+    """Return whether etcd has failed because of a setting or a limit that it still has."""
     if (ending := facts.ending) is None or ending.changed:
         return False
-    if 0 < ending.open_files <= _RESERVED_FILES and any(cause.kind == "open-files" for cause in causes_of(facts)):
+    kinds = {cause.kind for cause in causes_of(facts)}
+    if "open-files" in kinds and 0 < ending.open_files <= _RESERVED_FILES:
+        return True
+    # Under a generous limit, the host may have lacked memory. A container's limit can change without a trace.
+    size = facts.data.db.size if facts.data and facts.data.db and not facts.image else 0
+    if "memory" in kinds and ending.times > 1 and size and 0 < ending.memory_limit <= size + _IDLE_BYTES:
         return True
     names = (name.lower().replace("_", "-") for line in ending.errors for name in _REJECTED.findall(line))
     return any(facts.has_flag(name) or name in facts.conf.settings for name in names)

@@ -85,6 +85,19 @@ def test_old_failure_counts_while_the_limit_on_open_files_rules_out_a_start():
     assert diagnosed(healthy(0), raised, healthy(2)).acts
 
 
+@pytest.mark.parametrize(
+    ("how", "is_started"),
+    [({}, False), ({"memory_limit": 8 << 30}, True), ({"changed": ("memory.conf",)}, True), ({"times": 1}, True)],
+    ids=["tight", "generous", "edited since", "killed once"],
+)
+def test_old_kills_count_while_the_memory_limit_is_tight(how, is_started):
+    ending = {"ago": 3600, "times": 5, "errors": (), "status": None, "signal": "KILL", "memory_limit": 32 << 20} | how
+    killed = failing(stopped(1), **ending)
+    killed = replace(killed, data=replace(killed.data, db=replace(killed.data.db, size=50 << 20)))
+    found = diagnosed(healthy(0), killed, healthy(2))
+    assert (found.acts, codes(found)) == (is_started, [] if is_started else ["member-exits"])
+
+
 def test_members_that_are_enough_for_a_quorum_are_started():
     assert diagnosed(stopped(0), failing(stopped(1)), stopped(2)).acts
     assert codes(diagnosed(stopped(0), failing(stopped(1)), failing(stopped(2)))) == ["member-exits"] * 2
