@@ -88,8 +88,6 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
-from requorum.engine.restart import Starter
-from requorum.engine.restart_order import Moment
 from requorum.engine.roles import Role, Roles, role
 from requorum.engine.survey.coverage import describe_left_out
 from requorum.facts.host import HostFacts, MissingFactError
@@ -142,10 +140,12 @@ from requorum.procedures.manual_force import ManualForceRepair
 from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.procedures.registry import uncorrected
 from requorum.procedures.repair import Repairable
+from requorum.procedures.restart_order import Moment
 from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
 from requorum.procedures.restore.preflight import check_restorable
 from requorum.procedures.restore.snapshots.trial import distribute_snapshot
-from requorum.procedures.start import with_wrong_owner
+from requorum.procedures.start.fixture import Starter
+from requorum.procedures.start.procedure import with_wrong_owner
 from requorum.procedures.undelete.procedure import Undelete
 from requorum.procedures.v2.fixture import V2Store
 from requorum.runtimes.static_pod import probe as liveness_probe

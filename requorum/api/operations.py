@@ -1,21 +1,11 @@
 """The modules of operations that steps use, wherever their subject keeps them."""
 
-from requorum.operations import (
-    addresses,
-    backup,
-    etcd,
-    fence,
-    image_tools,
-    manual_force,
-    marker,
-    membership,
-    pod_log,
-    restart,
-)
+from requorum.operations import addresses, backup, etcd, fence, image_tools, manual_force, marker, membership, pod_log
 from requorum.procedures.bump import operations as bump
 from requorum.procedures.certificates import operations as certificates
 from requorum.procedures.quota import operations as space
 from requorum.procedures.restore import operations as restore
+from requorum.procedures.start import operations as restart
 from requorum.procedures.v2 import operations as v2
 
 # The steps of earlier releases find these among the other backups.

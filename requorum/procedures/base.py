@@ -49,6 +49,10 @@ class Procedure(ABC):
         """Return the diagnosis with this procedure's findings. It is called for each survey until the cluster settles."""
         return found
 
+    def try_copies(self) -> bool:
+        """Add to the survey what only etcd can tell, on a copy. Unlike `try_out`, this precedes a refusal too."""
+        return False
+
     def try_out(self) -> bool:
         """Do the costly work on copies that a recovery needs before its confirmation. Return whether to diagnose again."""
         return False

@@ -9,11 +9,11 @@ from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unstarted import describe_unstarted
-from requorum.engine.restart_order import Moment, can_spare_a_member
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.bump import Bump
 from requorum.procedures.base import Item
+from requorum.procedures.restart_order import Moment, can_spare_a_member
 
 FENCE_NOTICE = "etcd will stay stopped there, even across reboots, until the host rejoins."
 _PROTECTION = "Protect"

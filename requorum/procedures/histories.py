@@ -14,13 +14,13 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import lines
 from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.restart_order import Moment, can_spare_a_member, diagnosis_of
 from requorum.engine.roles import Roles
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.repair import Repair
+from requorum.procedures.restart_order import Moment, can_spare_a_member, diagnosis_of
 
 
 class HistoryRepair(Repair):

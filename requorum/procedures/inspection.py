@@ -22,7 +22,6 @@ from requorum.problems import Problem
 from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import Procedures
-from requorum.procedures.start import StartRepair
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -45,7 +44,7 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
     for procedure in Procedures(run).all:
         procedure.prepare()
     notes = _survey_until_settled(run, may_go_ahead)
-    if _may_use_sandbox(run) and StartRepair(run).try_copies():
+    if _may_use_sandbox(run) and any(procedure.try_copies() for procedure in Procedures(run).all):
         run.adopt(give_verdict(run))
     verdict = give_verdict(run) if _try_out(run) else run.current_diagnosis
     for platform in run.platforms:

@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins, diagnosis_of
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
@@ -20,6 +19,7 @@ from requorum.problems import Problem
 from requorum.procedures.certificates.procedure import unresponsive_members
 from requorum.procedures.quota.procedure import FreeSpace
 from requorum.procedures.repair import Repair
+from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins, diagnosis_of
 
 
 class ManualForceRepair(Repair):

@@ -23,7 +23,7 @@ from requorum.procedures.recovery import RecoveryProcedure
 from requorum.procedures.repair import Repair
 from requorum.procedures.replace import ReplaceMembers
 from requorum.procedures.restore.salvage.procedure import SalvageProcedure
-from requorum.procedures.start import StartRepair
+from requorum.procedures.start.procedure import StartRepair
 from requorum.procedures.undelete.procedure import Undelete
 from requorum.procedures.v2.fixture import V2Store as V2Store
 

@@ -15,7 +15,6 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.verdict.members import may_join
 from requorum.diagnosis.verdict.restart import NO_LOSS
-from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
 from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificates import PAIRS
 from requorum.problems import Problem
@@ -23,6 +22,7 @@ from requorum.procedures.base import Item
 from requorum.procedures.certificates import rules
 from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
+from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
 
 _WRITING = "writing-but-not-responding"
 _FAULTY_PEER = "faulty peer certificate"

@@ -23,7 +23,6 @@ from requorum.diagnosis.preflight.capacity import (
 from requorum.diagnosis.preflight.start_failures import start_obstacles
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.verdict.members import may_join
-from requorum.engine.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
 from requorum.etcd.storage.errors import DataError
@@ -33,6 +32,7 @@ from requorum.problems import Problem
 from requorum.procedures.quota import operations, rules
 from requorum.procedures.quota.facts import measure_usage, read_compact_revision
 from requorum.procedures.repair import Repair
+from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.remote import RemoteError
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "

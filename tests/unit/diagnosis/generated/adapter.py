@@ -21,7 +21,7 @@ from requorum.inventory.decisions import DecisionError, resolve_decisions, with_
 from requorum.plugin.output.last_block import describe_failures
 from requorum.procedures import decision, inspection
 from requorum.procedures.outlook import look_ahead
-from requorum.procedures.start import StartRepair
+from requorum.procedures.start.procedure import StartRepair
 from tests.unit.diagnosis.generated.fakes import fake_hosts, inventory_of, name_of
 from tests.unit.diagnosis.generated.model import World
 

@@ -20,7 +20,7 @@ from requorum.diagnosis.addresses import is_stalled, with_move
 from requorum.engine import locks
 from requorum.engine.comparisons import members
 from requorum.engine.comparisons.histories import HistoryComparison
-from requorum.engine.survey import histories, surveyor, trial
+from requorum.engine.survey import histories, surveyor
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.backend import Alarm, Db
 from requorum.etcd.storage.bootstrap import EVERY
@@ -43,6 +43,7 @@ from requorum.problems import Problem
 from requorum.procedures.quota import facts as usage
 from requorum.procedures.restore.salvage.replayer import Replayer
 from requorum.procedures.restore.snapshots import search
+from requorum.procedures.start import trial
 from requorum.remote import Remote
 from requorum.remote.result import Result
 from tests.unit import builders

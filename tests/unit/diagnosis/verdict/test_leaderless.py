@@ -17,7 +17,7 @@ from requorum.facts.machine.activity import Activity, State
 from requorum.facts.machine.process import parse_open_files
 from requorum.facts.network.peers import Link, Outcome
 from requorum.inventory.decisions import with_decisions
-from requorum.procedures.start import StartRepair
+from requorum.procedures.start.procedure import StartRepair
 from tests.unit.builders import data, emptied, healthy, inventory, leaderless, name, names, stopped, survey
 from tests.unit.diagnosis.messages import with_starts
 from tests.unit.diagnosis.verdict.test_restart import codes, diagnosed, run_for, start_marker

@@ -14,7 +14,7 @@ from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, RepairWork
 from requorum.procedures.registry import means_of, uncorrected
-from requorum.procedures.start import StartRepair
+from requorum.procedures.start.procedure import StartRepair
 from tests.unit.builders import (
     data,
     emptied,

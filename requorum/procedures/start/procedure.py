@@ -18,13 +18,13 @@ from requorum.diagnosis.preflight.stopped import (
 )
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine import locks
-from requorum.engine.survey.trial import try_copies
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 from requorum.procedures.base import Item
 from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
+from requorum.procedures.start.trial import try_copies
 
 
 def with_wrong_owner(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:

@@ -12,9 +12,10 @@ from requorum.diagnosis.preflight.hosts import check_not_forced
 from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.survey.leaderless import probe_members
-from requorum.engine.survey.trial import try_copies
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
+from requorum.procedures.start.operations import await_member, record_exit
+from requorum.procedures.start.trial import try_copies
 
 
 class Starter:
@@ -99,7 +100,7 @@ class Starter:
         for name, reason in reasons.items():
             surveyor.trials.clear()  # An image's etcd may not have been available to an earlier trial.
             facts = self._cluster.member(name).read_facts("mark", "conf", "unit", "process", "api", "machine")
-            executor.apply(operations.restart.record_exit(facts, reason))
+            executor.apply(record_exit(facts, reason))
             hosts.append(surveyor.with_data(facts) if have_exited else facts)
         running = [name for name in found.members if name not in reasons or not have_exited]
         force = Decisions(survivor=running[0] if running and len(found.members) > 1 else "")
@@ -112,7 +113,7 @@ class Starter:
         """Wait for a member. If this run has started it and it has exited, return the reason under the host's name."""
         since = self._started_at.get(etcd.name, int(etcd.surveyed.machine.clock))
         try:
-            executor.apply(operations.restart.await_member(etcd.surveyed, since, serves=serves))
+            executor.apply(await_member(etcd.surveyed, since, serves=serves))
         except ChangeStoppedError as stopped:
             reason, has_exited, _ = stopped.found.removeprefix("exit 1: ").partition(f"\n{EXITED}")
             if not has_exited or etcd.name not in self._started_at:
