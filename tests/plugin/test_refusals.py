@@ -122,6 +122,9 @@ def test_a_usual_refusal_is_short_and_needs_no_confirmation(
     assert [line for line in lines if len(line) > 120 and TYPED not in line] == []
     assert re.search(r"^REFUSED .*\ncause ", result.output, re.MULTILINE), result.output
     assert flatten(result.output).count(once) == 1, result.output
+    assert flatten(result.output).lower().count("the wal has a wrong checksum") == (kind == "damaged data"), (
+        result.output
+    )
     assert [line for line in lines if "requorum recover " in line] == lines[-1:], result.output
     assert flags in lines[-1]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -109,6 +110,7 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
         notable = [line.partition(": ") for line in evidence if not isinstance(line, Routine)]
         hosts = run.inventory.all_names
         pairs = [(one[0], one[2]) if one[0].split(" on ")[-1] in hosts else ("", "".join(one)) for one in notable]
+        pairs = [(subject, _without_causes(subject, text, shown_later)) for subject, text in pairs]
         if merged := [": ".join(filter(None, pair)) for pair in merge_alike(pairs)]:
             items.append(("evidence", flowed("\n".join(merged))))
         members = indent(members_table(run), " " * LABEL_WIDTH)
@@ -117,6 +119,13 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
     parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
     parts += [(f"\n{labelled(*item)}", "") for one in procedures for item in one.inputs()]
     return [*parts, (f"\n{labelled('evidence', *evidence)}", "")] if evidence else parts
+
+
+def _without_causes(subject: str, text: str, causes: Sequence[Problem]) -> str:
+    """Return the evidence about a host without the sentences that a cause on that host repeats, unless none is left."""
+    said = flatten(" ".join(one.summary for one in causes if one.host and one.host == subject.split(" on ")[-1]))
+    sentences = re.split(r"(?<=\.) (?=[A-Z]|etcd)", text)
+    return " ".join(one for one in sentences if flatten(one) not in said) or text
 
 
 def members_table(run: Run) -> str:
