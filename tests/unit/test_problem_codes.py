@@ -14,8 +14,11 @@ from tests.unit.docs.test_links import SOURCE
 TESTS = Path(__file__).parents[1]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
 COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
-MAKERS = {"Problem": False, "ask_for_salvage": True}
+COMMANDS |= {"self.advise_finishing"}
+MAKERS = {"Problem": False, "refusal": False, "ask_for_salvage": True}
 """What takes a code and returns a problem, and whether that always has flags."""
+FROM_SEARCH = {"no-usable-data"}
+"""The search for snapshots adds the command. test_the_refusal_says_where_nothing_was_found checks that."""
 
 
 def of_kind(kind: str) -> set[str]:
@@ -29,12 +32,16 @@ def offers_in(source: str) -> set[tuple[str, str]]:
     """
     found = set()
     scopes = [one for top in ast.parse(source).body for one in (top.body if isinstance(top, ast.ClassDef) else [top])]
+    constants = [(ast.unparse(one.targets[0]), one.value) for one in scopes if isinstance(one, ast.Assign)]
     calls = {one: [(ast.unparse(n.func), n) for n in ast.walk(one) if isinstance(n, ast.Call)] for one in scopes}
     helpers = {getattr(one, "name", "") for one in scopes if COMMANDS & dict(calls[one]).keys()}
     for scope, made in calls.items():
         assigned = [(ast.unparse(n.targets[0]), n.value) for n in ast.walk(scope) if isinstance(n, ast.Assign)]
+        assigned += constants
         has_command = any(name in COMMANDS | helpers for name, _ in made)
         for name, call in (one for one in made if one[0] in MAKERS and one[1].args):
+            if name == "refusal" and not isinstance(call.args[0], ast.Constant):  # another function of that name
+                continue
             values = [call.args[0], *(value for target, value in assigned if target == ast.unparse(call.args[0]))]
             has_flags = MAKERS[name] or len(call.args) > 4 or any(one.arg == "decisions" for one in call.keywords)
             found |= {
@@ -49,7 +56,7 @@ def offers_in(source: str) -> set[tuple[str, str]]:
 @pytest.fixture(scope="module")
 def offers() -> set[tuple[str, str]]:
     sources = (path.read_text(encoding="utf-8") for path in SOURCE)
-    return {offer for source in sources if "Problem(" in source for offer in offers_in(source)}
+    return {offer for source in sources if "Problem(" in source or "refusal(" in source for offer in offers_in(source)}
 
 
 def test_every_entry_has_a_kind_that_the_page_defines() -> None:
@@ -65,7 +72,7 @@ def test_a_documented_code_is_either_in_the_source_or_retired(offers: set[tuple[
 
 
 def test_a_decision_offers_flags_or_a_command(offers: set[tuple[str, str]]) -> None:
-    assert of_kind("decision") - {code for code, offer in offers if offer} == set()
+    assert of_kind("decision") - {code for code, offer in offers if offer} == FROM_SEARCH
     assert {code for code, offer in offers if offer == "flags"} - of_kind("decision") == set()
 
 

@@ -16,6 +16,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
+from requorum import invocation
 from requorum.backups.catalog import backups_location, open_backups
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
 from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
@@ -70,7 +71,10 @@ def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Itera
         searched.append(str(inventory.backup.to))
     # A salvage has compared the snapshots with the members' files, so its command is the better one.
     has_command = any("\n  " in problem.remedy for problem in diagnosis.problems if not problem.host)
-    listed = describe_found([*search_backups(inventory, remotes, runs), *stored], searched, recommends=not has_command)
+    found = [*search_backups(inventory, remotes, runs), *stored]
+    listed = describe_found(found, searched, recommends=not has_command)
+    if not found and not has_command and old.code == "no-usable-data":
+        listed += f"\nIf you have one elsewhere, run:\n  {invocation.command('recovery', restore='SNAPSHOT')}"
     return with_remedy(diagnosis, old, old.remedy, failure, listed)
 
 

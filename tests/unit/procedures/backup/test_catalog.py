@@ -194,7 +194,9 @@ def test_the_refusal_warns_of_a_backup_of_an_emptied_cluster(tmp_path: Path) -> 
 
 
 def test_the_refusal_says_where_nothing_was_found(tmp_path: Path) -> None:
-    assert f"No snapshot was found in {tmp_path}/host" in "".join(suggested(tmp_path, FakeRemote()).advice)
+    advice = "".join(suggested(tmp_path, FakeRemote()).advice)
+    assert f"No snapshot was found in {tmp_path}/host" in advice
+    assert advice.endswith(" --restore SNAPSHOT")
 
 
 def test_no_other_verdict_searches(tmp_path: Path) -> None:
