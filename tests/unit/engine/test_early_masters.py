@@ -21,6 +21,7 @@ def test_only_for_a_large_database_without_a_bump(
 ) -> None:
     monkeypatch.setattr(roles, "client_roles", lambda facts: {Role.MASTERS.value} if facts.name == name(1) else set())
     monkeypatch.setattr("requorum.diagnosis.preflight.capacity.database_bytes", lambda _: size)
+    monkeypatch.setattr(roles, "is_out_of_space", lambda _: False)
     monkeypatch.setattr(roles, "is_bump_pending", lambda *_: bumps)
     run = Run("recovery", inventory(), tmp_path, "r1", "eve@desk", 1, ())
     run.survey = survey(leaderless(0), emptied(1), emptied(2))

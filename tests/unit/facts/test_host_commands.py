@@ -283,7 +283,7 @@ def test_dangling_link_is_detected(tmp_path: Path, link: str, to: str, led: bool
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n")
     assert found.dangling_link == (f"{tmp_path / link} -> {tmp_path / to}" if led else "")
     assert bool(found.data_hidden) == led
-    assert not found.out_of_reach
+    assert found.inaccessible is None
     assert (f"{tmp_path / link}" in found.unwritable) == (link == "data"), "a link inside it is moved aside first"
 
 
