@@ -89,12 +89,18 @@ class HistoryRepair(Repair):
         if is_loss_accepted(run.inventory):
             return []
         surveyed = [run.reached[name] for name in found.other_cluster]
-        stopped = [replace(f, api=NO_RESPONSE, data=run.surveyor.data(f), live_data=None) for f in surveyed]
+        stopped = [self._as_stopped(facts) for facts in surveyed]
         if all(a.data and b.data and a.data.last == b.data.last for a, b in zip(surveyed, stopped, strict=True)):
             return []
-        now = compare_histories(History((run.reached[found.survivor],)), group_by_history(stopped), self.compare)
+        survivor = run.reached[found.survivor]
+        if found.is_survivor_exposed:  # It was stopped before the others.
+            survivor = self._as_stopped(survivor)
+        now = compare_histories(History((survivor,)), group_by_history(stopped), self.compare)
         problem = ask_for_choice(now, Decisions(survivor=found.survivor, accept_loss=True))
         return [replace(problem, summary=lines(problem.summary, *now.describe()))] if now.losing else []
+
+    def _as_stopped(self, facts: HostFacts) -> HostFacts:
+        return replace(facts, api=NO_RESPONSE, data=self.run.surveyor.data(facts), live_data=None)
 
     @property
     def compare(self) -> Compare:

@@ -18,6 +18,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.engine.comparisons.histories import HistoryComparison
 from requorum.engine.run import Run
+from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_digests import KeyDigests
@@ -190,3 +191,21 @@ def test_operator_can_choose_again() -> None:
     assert not decided(interrupted(), Decisions(survivor=name(1))).may_continue
     found = decided(interrupted(), keeping(1))
     assert (found.acts, found.survivor, found.other_cluster) == (True, name(1), names(0))
+
+
+@pytest.mark.parametrize("is_exposed", [False, True])
+def test_a_survivor_that_was_stopped_for_its_protection_is_not_asked_for_its_keys(tmp_path, monkeypatch, is_exposed):
+    asked = {}
+
+    def fake_keys(_: object, facts: HostFacts, revision: int) -> KeyDigests:
+        asked[facts.name] = facts.api.is_healthy
+        return KeyDigests(5, {b"a": b"1"})
+
+    monkeypatch.setattr(HistoryComparison, "_read_keys", fake_keys)
+    monkeypatch.setattr(HistoryComparison, "_other_data", lambda *_: "")
+    monkeypatch.setattr(Surveyor, "data", lambda _, facts: data(0, last=(9, 999)))
+    given, hosts = inventory(2, survivor=0), survey(forced(0), forced(1))
+    run = Run("recovery", given, tmp_path, "r1", "ada@desk", 1, (), hosts)
+    run.diagnosis = replace(diagnose(given, hosts, means=means_of(run)), is_survivor_exposed=is_exposed)
+    assert HistoryRepair(run).check_no_new_writes() == []
+    assert asked == {name(0): not is_exposed, name(1): False}
