@@ -452,7 +452,8 @@ class Controller(StepRunner):
     def _write_last_block(self, answer: str, causes: list[str], state: list[str], plan: Sequence[str] = ()) -> None:
         """Print the outcome. If it has causes, they follow it directly and end the output, so the rest comes first."""
         rest = [*state, *self._evidence.lines, *plan]
-        self._write_lines(rest if causes else [])
+        if causes:
+            self._write_lines([*rest, ""] if state else rest)  # After many lines, the outcome would not stand out.
         self._write(*last_block.outcome_line(self._last_record, answer, self._procedure.terms))
         self._write_lines(causes or rest)
 

@@ -9,6 +9,7 @@ import base64
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 import time
@@ -201,8 +202,9 @@ def assert_outcome(done: Done, *, exit: int, outcome: str, verdict: str, says: I
         heading = "REPAIRED"
     elif outcome == "recovered" and verdict == "restore":
         heading = "RESTORED"
-    # If the survey fails, the last block is the only one.
-    assert f"\n\n{heading} " in f"\n{done.output}", f"expected the last block to start with {heading}:\n{done.output}"
+    # If the survey fails, the last block is the only one. The seal and the report precede a brief refusal.
+    starts_block = re.search(rf"\n\n(seal .*\n(?:(?: |report ).*\n)+)?{heading} ", f"\n\n{done.output}")
+    assert starts_block, f"expected the last block to start with {heading}:\n{done.output}"
     for phrase in says:
         assert flatten(phrase) in done.flat, f"expected {phrase!r} in:\n{done.output}"
     page = done.report.read_text(encoding="utf-8")
