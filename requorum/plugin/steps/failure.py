@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from requorum import bundle, invocation
@@ -55,7 +55,8 @@ class Failure:
             run_changes: a sentence on what the whole run has changed so far.
             is_shown: whether a message is already on the terminal. The block then refers to it instead of repeating it.
         """
-        found = [f"[{p.code}] {'See above.' if is_shown(p.headline) else p.headline}" for p in self.problems]
+        brief = (replace(one, summary="See above.") if is_shown(one.headline) else one for one in self.problems)
+        found = [f"[{one.code}] {one.headline}" for one in brief]
         advice = [message for message in unique(self.next_steps) if not is_shown(message)]
         if len(advice) < len(unique(self.next_steps)):
             advice.insert(0, "Follow the advice above.")
