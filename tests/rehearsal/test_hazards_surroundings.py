@@ -15,12 +15,14 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, pki
+from lab.writer import Write
 from requorum.facts import marker
 from requorum.facts.machine import service
 from tests.rehearsal.hazards import (
     LOST,
     assert_preconditions_pass,
     firewall,
+    leaves_out,
     put,
     put_other_etcd,
     recovers,
@@ -41,12 +43,17 @@ VARIABLE = "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n"
 
 
 @pytest.fixture
-def lost(lab3: Lab) -> Lab:
+def writes(lab3: Lab) -> list[Write]:
+    """Return what the cluster of `lost` has acknowledged."""
+    return broken(lab3, LOST, "destroyed")
+
+
+@pytest.fixture
+def lost(lab3: Lab, writes: list[Write]) -> Lab:
     """Return a lab that the runbook would recover: etcd-1 and etcd-2 have lost their data and are stopped.
 
     If they ran, they would bootstrap their own cluster as soon as they could not reach or trust the survivor.
     """
-    broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     return lab3
 
@@ -172,7 +179,7 @@ def test_unrelated_hostname_is_accepted(lost: Lab) -> None:
 # Joiners
 
 
-def test_joiner_with_another_ca_is_refused(lost: Lab, tmp_path: Path) -> None:
+def test_joiner_with_another_ca_is_left_out(lost: Lab, writes: list[Write], tmp_path: Path) -> None:
     """Its files are consistent with each other. Only a comparison with the survivor's shows the fault."""
     pki.make_ca(tmp_path / "ca")
     reissue_certificates(lost, "etcd-2", ca=tmp_path / "ca")
@@ -181,34 +188,36 @@ def test_joiner_with_another_ca_is_refused(lost: Lab, tmp_path: Path) -> None:
         "The peer certificate of etcd-2.example.com is not signed by a CA that etcd-0.example.com trusts",
         "The peer certificate of etcd-0.example.com is not signed by a CA that etcd-2.example.com trusts",
     ]
-    refused(lost, "lost", says)
+    leaves_out(lost, writes, ["etcd-2"], says)
 
 
 @pytest.mark.full
-def test_joiner_with_expired_certificates_is_refused(lost: Lab) -> None:
+def test_joiner_with_expired_certificates_is_left_out(lost: Lab, writes: list[Write]) -> None:
     remove_ca_key(lost)
     reissue_certificates(lost, "etcd-2", ends=timedelta(days=-1))
-    done = refused(lost, "lost", ["etcd-2.example.com"])
+    done = leaves_out(lost, writes, ["etcd-2"], [])
     dates = r"/etc/etcd/peer\.crt expired on \d{4}-\d\d-\d\d\. The host's time is \d{4}-\d\d-\d\d"
     assert re.search(dates, done.flat), done.output
 
 
 @pytest.mark.full
-def test_joiner_whose_certificate_lacks_its_address_is_refused(lost: Lab) -> None:
+def test_joiner_whose_certificate_lacks_its_address_is_left_out(lost: Lab, writes: list[Write]) -> None:
     remove_ca_key(lost)
     reissue_certificates(lost, "etcd-2", names="old-name.example.com")
     address = lost.host("etcd-2").address
-    refused(lost, "lost", [f"/etc/etcd/peer.crt is not valid for {address}. Its SAN lists old-name.example.com"])
+    leaves_out(
+        lost, writes, ["etcd-2"], [f"/etc/etcd/peer.crt is not valid for {address}. Its SAN lists old-name.example.com"]
+    )
 
 
 @pytest.mark.parametrize("version", ["3.5.16", "3.3.25"])
 @pytest.mark.full
-def test_joiner_with_another_etcd_release_is_refused(lost: Lab, version: str) -> None:
+def test_joiner_with_another_etcd_release_is_left_out(lost: Lab, writes: list[Write], version: str) -> None:
     """A wrapper script fakes the version."""
     wrapper = f'#!/bin/sh\n[ "$1" != --version ] || exec echo "etcd Version: {version}"\nexec /usr/bin/etcd.real "$@"\n'
     lost.run("etcd-2", "mv /usr/bin/etcd /usr/bin/etcd.real")
     put(lost, "etcd-2", "/usr/bin/etcd", wrapper, mode="0755")
-    refused(lost, "lost", ["etcd-2.example.com", f"etcd is {version} here and 3.4.23 on etcd-0.example.com"])
+    leaves_out(lost, writes, ["etcd-2"], [f"etcd is {version} here and 3.4.23 on etcd-0.example.com"])
 
 
 @pytest.mark.full
@@ -318,11 +327,8 @@ def test_backup_directory_linked_into_the_data_is_refused(lost: Lab) -> None:
         ("true", "/var/lib", "/var/lib is or contains /var/lib, /var/lib/requorum, "),
         pytest.param("true", "/", "directory / is or contains /etc, /etc/etcd, ", marks=FULL),
         pytest.param("ln -s /var /data", "/data/lib", "/data/lib is or contains /var/", marks=FULL),
-        pytest.param(
-            "mkdir /data && touch /data/www", "/data", "no etcd data, but it has other files: www", marks=FULL
-        ),
     ],
-    ids=["system", "root", "link", "unrelated-files"],
+    ids=["system", "root", "link"],
 )
 def test_data_directory_not_dedicated_to_etcd_is_refused(lost: Lab, prepare: str, directory: str, phrase: str) -> None:
     """Step 50 would move all of its contents aside. With /var/lib, that would destroy the host."""
@@ -331,6 +337,16 @@ def test_data_directory_not_dedicated_to_etcd_is_refused(lost: Lab, prepare: str
     lost.run("etcd-2", f"rm -rf /var/lib/etcd/member; {prepare}")
     write_conf(lost, "etcd-2", "ETCD_DATA_DIR", directory)
     refused(lost, "lost", ["etcd-2.example.com", phrase, "orrect ETCD_DATA_DIR in /etc/etcd/etcd.conf"])
+
+
+@pytest.mark.full
+def test_joiner_with_unrelated_files_in_its_data_directory_is_left_out(lost: Lab, writes: list[Write]) -> None:
+    """Step 50 would move them aside."""
+    lost.run("etcd-2", "rm -rf /var/lib/etcd/member; mkdir /data && touch /data/www")
+    write_conf(lost, "etcd-2", "ETCD_DATA_DIR", "/data")
+    says = ["no etcd data, but it has other files: www", "orrect ETCD_DATA_DIR in /etc/etcd/etcd.conf"]
+    leaves_out(lost, writes, ["etcd-2"], says)
+    assert lost.run("etcd-2", "ls /data").stdout.split() == ["www"]
 
 
 # SSH and sudo
