@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import permutations
 
 import pytest
 
@@ -143,14 +144,18 @@ def test_hung_members_are_restarted(labs: Callable[..., Lab], topology: str) -> 
 
 
 @pytest.mark.full
-def test_start_behind_a_firewall_shows_who_reaches_whom(lab3: Lab) -> None:
+def test_start_behind_a_firewall_lists_the_blocked_links(lab3: Lab) -> None:
     healthy_with_writes(lab3)
     stop(lab3, ["etcd-0"])
     firewall(lab3, "etcd-0", both_ways=True)
     done = run(lab3)
     assert changes(done) == []
-    assert f"{lab3.host('etcd-0').peer_url} cannot connect" in done.flat
-    assert f"{lab3.host('etcd-1').peer_url} ok" in done.flat
+    for source, target in permutations(lab3.hosts, 2):
+        row = f"{source.name} {target.name} {target.peer_url} "
+        if "etcd-0" in (source.short, target.short):
+            assert f"{row}cannot connect" in done.flat, done.output
+        else:
+            assert row not in done.flat, done.output
 
 
 @pytest.mark.full
