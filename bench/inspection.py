@@ -15,14 +15,14 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
 from statistics import median
 
 from bench import full_wal, sizes
-from bench.timed import PROJECT, timed
+from bench.timed import PROJECT, Timed, timed
 from lab import LabError, binaries, wait
 
 MAX_RATIO, MAX_SLOWDOWN, MAX_BYTES = 3, 1.5, 300e6
@@ -73,11 +73,16 @@ def measure(programs: Path, path: Path, keys: int, rounds: int, checkout: Path |
     ours, theirs = zip(*runs, strict=True)
     if (found := json.loads(ours[0].output)["inputs"][0]["keys"]) != keys:
         raise LabError(f"inspect counts {found} keys in {path}, not {keys}")
+    return print_row(f"{path.parent.name}/{path.name}", ours, theirs)
+
+
+def print_row(label: str, ours: Sequence[Timed], theirs: Sequence[Timed]) -> tuple[float, float]:
+    """Print the times and the memory of both sides. Return the median ratio and our peak memory."""
     ratio = median(one.seconds / other.seconds for one, other in zip(ours, theirs, strict=True))
     seconds = " / ".join(f"{median(one.seconds for one in runs):.1f}" for runs in (ours, theirs))
     peak, their_peak = (max(one.memory.peak() for one in runs) for runs in (ours, theirs))
     memory = f"{peak / 1e6:.0f} / {their_peak / 1e6:.0f} MB"
-    print(f"| {path.parent.name}/{path.name} | {seconds} s = **{ratio:.2f}** | {memory} |", flush=True)
+    print(f"| {label} | {seconds} s = **{ratio:.2f}** | {memory} |", flush=True)
     return ratio, peak
 
 

@@ -11,10 +11,9 @@ import shlex
 import shutil
 import sys
 from pathlib import Path
-from statistics import median
 
 from bench import sizes
-from bench.inspection import MAX_BYTES, SMALL_VALUE, fill, free_address
+from bench.inspection import MAX_BYTES, SMALL_VALUE, fill, free_address, print_row
 from bench.timed import timed
 from lab import LabError, binaries
 
@@ -73,12 +72,7 @@ def measure_get(programs: Path, snapshot: Path, words: list[str], rounds: int) -
         if ours[-1].output != theirs[-1].output:
             raise LabError(f"get {shlex.join(words)} prints something else than etcdctl for {snapshot}")
     shutil.rmtree(restored)
-    ratio = median(one.seconds / other.seconds for one, other in zip(ours, theirs, strict=True))
-    seconds = " / ".join(f"{median(one.seconds for one in runs):.1f}" for runs in (ours, theirs))
-    peak, their_peak = (max(one.memory.peak() for one in runs) for runs in (ours, theirs))
-    figures = f"{seconds} s = **{ratio:.2f}** | {peak / 1e6:.0f} / {their_peak / 1e6:.0f} MB"
-    print(f"| {snapshot.parent.name} | `get {shlex.join(words)}` | {figures} |", flush=True)
-    return ratio, peak
+    return print_row(f"{snapshot.parent.name} | `get {shlex.join(words)}`", ours, theirs)
 
 
 def measure_alone(name: str, words: list[str]) -> float:
