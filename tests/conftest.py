@@ -12,6 +12,8 @@ import pytest
 os.environ["REQUORUM_SIGNING_KEY"] = "off"
 # Nor may it spend seconds on allure.html just because Allure is installed.
 os.environ["REQUORUM_ALLURE"] = "off"
+# Its output must be buffered as it is for users, or faults with closed pipes stay hidden.
+os.environ.pop("PYTHONUNBUFFERED", None)
 
 # Some tests send SIGINT to runs that they start. A shell's background job ignores SIGINT, and its children would
 # inherit that.

@@ -4,6 +4,7 @@ import os
 import sys
 from collections.abc import Iterable
 from pathlib import Path
+from typing import TextIO
 
 
 def show(text: str) -> None:
@@ -12,7 +13,7 @@ def show(text: str) -> None:
     try:
         print(text.encode(encoding, "backslashreplace").decode(encoding), flush=True)
     except BrokenPipeError:  # A reader such as `head` has left. The command still finishes, with its own exit code.
-        _discard_output()
+        discard(sys.stdout)
 
 
 def write_bytes(parts: Iterable[bytes]) -> None:
@@ -21,11 +22,12 @@ def write_bytes(parts: Iterable[bytes]) -> None:
         sys.stdout.buffer.writelines(parts)
         sys.stdout.buffer.flush()
     except OSError as error:
-        _discard_output()  # Python would otherwise try to write the buffer again when it exits.
+        discard(sys.stdout)
         if not isinstance(error, BrokenPipeError):
             raise
 
 
-def _discard_output() -> None:
+def discard(stream: TextIO) -> None:
+    """Redirect a broken stream to /dev/null. Python would otherwise flush it again when it exits, and exit with 120."""
     with Path(os.devnull).open("wb") as nowhere:
-        os.dup2(nowhere.fileno(), sys.stdout.fileno())
+        os.dup2(nowhere.fileno(), stream.fileno())

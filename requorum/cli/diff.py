@@ -8,7 +8,7 @@ import sys
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from requorum.audit.stdout import write_bytes
+from requorum.audit.stdout import discard, write_bytes
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import TROUBLE, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
@@ -48,6 +48,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         code = run_guarded(lambda: _diff(args), args.document)
     except BrokenPipeError:  # The reader of the warnings has left. Python's own exit code would mean that keys differ.
+        discard(sys.stderr)
         return TROUBLE
     return TROUBLE if code is None else code
 

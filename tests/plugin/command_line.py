@@ -69,7 +69,7 @@ class Result:
 
 def environment(**extra: str) -> dict[str, str]:
     """Return the environment without the outer pytest's variables and without colour."""
-    dropped = ("PYTEST_", "PY_COLORS", "COLUMNS", "PYTHONUNBUFFERED")
+    dropped = ("PYTEST_", "PY_COLORS", "COLUMNS")
     kept = {key: value for key, value in os.environ.items() if not key.startswith(dropped)}
     return kept | {"NO_COLOR": "1", "PYTHONPATH": str(ROOT)} | extra
 
