@@ -10,17 +10,16 @@ from matplotlib.figure import Figure as Canvas
 
 from bench.targets import Figure
 
-PANELS = ("without_writes", "seconds", "memory", "etcd_memory")
 _BARE, _OURS = "#9aa0a6", "#1a73e8"
 _WIDTH = 0.38
 
 
-def draw(sizes: Sequence[tuple[str, Mapping[str, Figure]]], path: Path) -> None:
-    """Draw one panel per figure, with two bars per size. The suffix of `path` selects the format."""
+def draw(sizes: Sequence[tuple[str, Mapping[str, Figure]]], names: Sequence[str], path: Path) -> None:
+    """Draw one panel for each of four named figures, with two bars per size. The suffix of `path` selects the format."""
     # Text stays text, and the same results give the same file.
     with matplotlib.rc_context({"svg.fonttype": "none", "svg.hashsalt": "requorum", "font.size": 9}):
         canvas = Canvas(figsize=(9, 5.6), layout="constrained")
-        for axes, name in zip(canvas.subplots(2, 2).flat, PANELS, strict=True):
+        for axes, name in zip(canvas.subplots(2, 2).flat, names, strict=True):
             figures = [found[name] for _, found in sizes]
             series = (
                 ("bare commands", _BARE, -_WIDTH / 2, [one.floor for one in figures]),

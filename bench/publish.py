@@ -14,6 +14,8 @@ from bench.targets import Figure
 from bench.timed import PROJECT
 
 BEGIN, END = "<!-- Written by `python -m bench.publish`. -->\n", "<!-- End of the written part. -->\n"
+ROWS = ("first_write", "without_writes", "seconds", "memory")
+"""The figures that the page shows. The benchmark prints more."""
 
 Series = dict[str, dict[str, Any]]
 """The results of one setup, by the title of their column."""
@@ -28,7 +30,7 @@ def main(words: Sequence[str]) -> int:
         text = with_results(arguments.page.read_text(encoding="utf-8"), setups, image.name)
         from bench.plot import draw
 
-        draw([(name, _figures(one)) for name, one in next(iter(setups.values())).items()], image)
+        draw([(name, _figures(one)) for name, one in next(iter(setups.values())).items()], ROWS, image)
         arguments.page.write_text(text, encoding="utf-8")
     except ImportError as error:
         print(f"bench: {error}; run: tox -e bench-publish -- FILE", file=sys.stderr)
@@ -74,11 +76,7 @@ def _table(setup: str, series: Series) -> str:
     rows = [
         ["Requorum / bare commands", *series],
         ["---"] * (len(sizes) + 1),
-        *([first.title, *(_cell(one[name]) for one in figures)] for name, first in figures[0].items()),
-        [
-            "database, WAL",
-            *(f"{one['database_bytes'] / 1e6:,.0f} MB, {one['wal_bytes'] / 1e6:,.0f} MB" for one in sizes),
-        ],
+        *([figures[0][name].title, *(_cell(one[name]) for one in figures)] for name in ROWS),
         ["rounds", *(str(len(one["rounds"])) for one in sizes)],
     ]
     return f"With {setup}:\n\n" + "".join(f"| {' | '.join(row)} |\n" for row in rows)
