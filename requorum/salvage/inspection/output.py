@@ -64,7 +64,7 @@ def conclude(inputs: Sequence[Inspection]) -> str:
         return f"Damage was found{where}. Nothing was changed."
     if all(one.database.has_checksum for one in inputs):
         return "Every record is readable, and the checksum matches."
-    return "Every record is readable. A member's database has no checksum, so a changed value cannot be detected."
+    return "Every record is readable. A member's database has no checksum, so a damaged value may go unnoticed."
 
 
 def advise(
