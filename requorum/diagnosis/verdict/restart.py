@@ -166,7 +166,7 @@ def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
     replace = Decisions(replace=(facts.name,))
     if is_to_start(facts):
         return [exit_problem(facts, replace)] if is_start_futile(facts) else check_startable(facts)
-    summary = f"Its member does not respond, but it has its data. {describe_failure(facts)}"
+    summary = f"etcd does not respond, but it still has its data. {describe_failure(facts)}"
     if is_stopped(facts):
         return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
     causes = [*down_reasons(facts), *check_running([facts], hosts.current)]
