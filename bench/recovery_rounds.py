@@ -14,7 +14,7 @@ from bench import floor, memory, runbook, steps, tail, writes
 from bench.filled import Filled
 from bench.rounds import Leg, settle
 from bench.steps import Spent
-from bench.timed import PROJECT, Timed
+from bench.timed import PROJECT, Timed, timed
 from bench.writes import Writes
 from lab import LabError, wait, writer
 from lab.parallel import in_parallel
@@ -25,7 +25,7 @@ from requorum.etcd.bump import MARGIN
 EMPTY, DEAD, BUMP, TAIL, POWER_LOSS = "empty", "dead", "bump", "tail", "power-loss"
 CASES = {
     EMPTY: "the lost hosts come back empty",
-    DEAD: "they stay off, and --lost names them",
+    DEAD: "they stay off, and the clock starts with the --lost command that a refusal has printed",
     BUMP: "as empty, with a Kubernetes key, so Requorum bumps the revision",
     TAIL: "as empty, and the survivor has uncommitted WAL entries",
     POWER_LOSS: "as empty, and the survivor loses power too, under write load",
@@ -74,28 +74,34 @@ class Bench:
         """Measure one recovery by the bare commands. Raises LabError if it is incomplete."""
         self.filled.load(copies_needed=1)
         is_running = self.case != POWER_LOSS
-        leg = self._measure(
-            lambda: floor.recover(self.lab, self._survivor, serves_snapshot=is_running), steps.of_script
-        )
+        earlier = self._break_cluster()
+        recover = partial(floor.recover, self.lab, self._survivor, serves_snapshot=is_running)
+        leg = self._measure(earlier, recover, steps.of_script)
         return _require_data(leg) if is_running else leg
 
     def runbook(self, project: Path = PROJECT) -> RecoveryLeg:
         """Measure one recovery by the runbook in `project`. Raises LabError if it is incomplete."""
+        self.filled.load(copies_needed=4)  # the backup and the final snapshot, on the host and on the control node
+        earlier = self._break_cluster()
+        printed = runbook.get_refused(self.lab, self.reports, project) if self.case == DEAD else None
 
         def recover() -> Timed:
-            lost = [f"--lost={host.name}" for host in self.lab.hosts if host not in self._members]
-            done = runbook.recover(self.lab, self.reports, project, lost)
+            done = timed(printed, folder=project) if printed else runbook.recover(self.lab, self.reports, project)
             if self.case in _WITH_TAIL:
                 tail.require_kept(done.output)
             return done
 
-        self.filled.load(copies_needed=4)  # the backup and the final snapshot, on the host and on the control node
-        return _require_data(self._measure(recover, partial(steps.of_runbook, self.reports), bumps=self.case == BUMP))
+        break_down = partial(steps.of_runbook, self.reports)
+        return _require_data(self._measure(earlier, recover, break_down, bumps=self.case == BUMP))
 
     def _measure(
-        self, recover: Callable[[], Timed], break_down: Callable[[Timed], tuple[Spent, ...]], *, bumps: bool = False
+        self,
+        earlier: list[Write],
+        recover: Callable[[], Timed],
+        break_down: Callable[[Timed], tuple[Spent, ...]],
+        *,
+        bumps: bool = False,
     ) -> RecoveryLeg:
-        earlier = self._break_cluster()
         load = settle()
         with memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self._members) as client:
             done = recover()

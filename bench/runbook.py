@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 import statistics
 import sys
 from collections.abc import Sequence
@@ -11,7 +13,7 @@ from tempfile import TemporaryDirectory
 from bench.timed import PROJECT, Timed, timed
 from lab import Lab, LabError
 
-NO_TESTS = 5
+NO_TESTS, REFUSED = 5, 6
 
 
 def prepare(project: Path = PROJECT) -> None:
@@ -22,10 +24,18 @@ def prepare(project: Path = PROJECT) -> None:
     timed([sys.executable, "-m", "compileall", "-q", "requorum"], folder=project)
 
 
-def recover(lab: Lab, reports: Path, project: Path = PROJECT, options: Sequence[str] = ()) -> Timed:
-    """Run `pytest runbook/` on the lab. Raises LabError if the recovery fails."""
+def recover(lab: Lab, reports: Path, project: Path = PROJECT, options: Sequence[str] = (), *, exits: int = 0) -> Timed:
+    """Run `pytest runbook/` on the lab. Raises LabError if the exit code is not `exits`."""
     inventory = ["--inventory", str(lab.inventory_path), "--reports", str(reports)]
-    return timed([sys.executable, "-m", "pytest", "runbook/", *inventory, *options], folder=project)
+    return timed([sys.executable, "-m", "pytest", "runbook/", *inventory, *options], exits=exits, folder=project)
+
+
+def get_refused(lab: Lab, reports: Path, project: Path = PROJECT) -> list[str]:
+    """Run the runbook without flags, and return the command that its refusal prints. Raises LabError if there is none."""
+    output = recover(lab, reports, project, exits=REFUSED).output
+    if not (printed := re.findall(r"^ +(pytest runbook/ .+)", output, re.MULTILINE)):
+        raise LabError(f"the refusal prints no command:\n{output}")
+    return [sys.executable, "-m", *shlex.split(printed[-1])]
 
 
 def outline_seconds(lab: Lab, times: int = 5) -> tuple[float, float]:

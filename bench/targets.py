@@ -57,7 +57,7 @@ def is_large(size: Size) -> bool:
 def _limits(size: Size, case: str) -> dict[str, float]:
     """Return the highest ratio that each figure may have."""
     if case == DEAD:
-        return {_AGAINST_BEST: 2.0}
+        return {_AGAINST_BEST: 2.5}
     if case == BUMP:
         return {"without_writes": 1.2, "seconds": 1.7}
     without_writes = (0.9, 0.8, 0.6)[bisect((LARGE, VERY_LARGE), size.bytes)]

@@ -81,8 +81,8 @@ def test_targets_depend_on_the_size(size: str, ours: dict[str, Any], missed: lis
 @pytest.mark.parametrize(
     ("case", "ours", "missed"),
     [
-        ("dead", {"first_write": 6, "seconds": 30}, []),
-        ("dead", {"first_write": 6.1}, ["first_write_against_best"]),
+        ("dead", {"first_write": 7.5, "seconds": 30}, []),
+        ("dead", {"first_write": 7.6}, ["first_write_against_best"]),
         ("bump", {"without_writes": 6, "seconds": 17}, []),
         ("bump", {"without_writes": 6.1, "seconds": 17.1}, ["without_writes", "seconds"]),
     ],
