@@ -18,6 +18,7 @@ from requorum.api import (
     V2Store,
     Verdict,
     action,
+    begin_probe,
     check_no_data_returned,
     check_none_returned,
     check_not_forced,
@@ -50,6 +51,7 @@ UNACKNOWLEDGED = "They may include writes that timed out for the client, or that
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
 def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     """Every fence is verified first. Otherwise emptied peers would bootstrap a new cluster under the old IDs."""
+    begin_probe(cluster)
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition(
@@ -74,6 +76,7 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
 def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
+    begin_probe(cluster)
     with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     expected, keep_tail = None, cluster.keeps_tail

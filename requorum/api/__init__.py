@@ -79,6 +79,7 @@ from requorum.engine.joins.join import (
     unhealthy_peers,
 )
 from requorum.engine.joins.stale_members import (
+    begin_probe,
     check_no_data_returned,
     check_none_returned,
     check_quorum_still_lost,

@@ -55,6 +55,7 @@ from requorum.remote.step_local import StepLocal
 from requorum.request import Request
 
 T = TypeVar("T")
+NAME_FORMAT = "%Y%m%dT%H%M%SZ"
 
 
 @dataclass(frozen=True)
@@ -406,6 +407,7 @@ class Run:
     def finish_dials(self) -> None:
         """Wait out the timeout of the `unanswered` hosts, and bring the survey up to date."""
         names = self.unanswered
+        self.survey = {**self.survey, **self.surveyor.finish_probe(self.survey)}
         if self._await_dials(names):
             self._read_hosts()
             return
@@ -529,7 +531,7 @@ def new_run(
 ) -> Run:
     """Create a run with its own directory under `reports`, named after the UTC time."""
     parent = reports / inventory.cluster
-    stamp = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%SZ")
+    stamp = datetime.now(timezone.utc).strftime(NAME_FORMAT)
     for name in (stamp, *(f"{stamp}-{n}" for n in range(2, 100))):
         try:
             (parent / name).mkdir(parents=True, mode=0o700)

@@ -17,7 +17,7 @@ from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
 from requorum.audit.text import visible
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine import locks
+from requorum.engine import locks, waits
 from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.run import new_run
@@ -159,6 +159,7 @@ class Controller(StepRunner):
         if may_change:
             locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
+        waits.recall_waits(run)
         self._examine(may_change=may_change)
         self._show_survey()
         self._check_locks(may_change=may_change)
@@ -395,6 +396,8 @@ class Controller(StepRunner):
         if self._plan_writer and not self._config.option.collectonly:
             self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
         try:
+            if ended.exit == 0 or not self.run.has_all_locks:  # A step may have failed because a host came back.
+                waits.record_waits(self.run)
             self.run.journal.add(self._last_record)
         except JournalError as error:
             self._write_error("The outcome is missing from the journal.", error)

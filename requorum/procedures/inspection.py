@@ -106,7 +106,7 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     while True:
         try:
             run.inspect_hosts()
-            if run.unanswered and not (may_go_ahead and _can_go_ahead(run)):
+            if not (run.unanswered and may_go_ahead and _can_go_ahead(run)):
                 run.finish_dials()
             break
         except ReprovisionedError as error:

@@ -100,9 +100,9 @@ def _unreachable(endpoint: Endpoint, found: str, advice: str) -> UnreachableErro
     return UnreachableError(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
 
 
-def no_response(hop: Endpoint, endpoint: Endpoint) -> UnreachableError:
+def no_response(hop: Endpoint, endpoint: Endpoint, waited: str = "so far") -> UnreachableError:
     """Return the error for a host on the route to `endpoint` that is still being dialled."""
-    error = _unreachable(hop, f"no response from {hop.address} port {hop.port} so far", _CONSOLE)
+    error = _unreachable(hop, f"no response from {hop.address} port {hop.port} {waited}", _CONSOLE)
     return _at_jump_host(error, hop, endpoint) if hop in endpoint.jumps else error
 
 

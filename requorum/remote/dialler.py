@@ -2,21 +2,28 @@
 
 No dial is cut short: each has the full timeout, and its answer counts whenever it arrives. Only the caller stops
 waiting. Before it does, a new dial must have gone unanswered, so that it never acts on an old result.
+
+If an earlier run has waited the full timeout, the wait is shorter, and the port is tried more often. Any answer from
+that port restores the full timeout.
 """
 
 from __future__ import annotations
 
+import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from requorum.remote.connection import SshConnection, connect, no_response
 from requorum.remote.endpoint import Endpoint, Host, resolve
 from requorum.remote.errors import LoginRefusedError, UnreachableError
+from requorum.threads import start_daemon
 
 TIMEOUT_SECONDS = 10.0
+SHORT_SECONDS, ATTEMPT_SECONDS = 3.0, 0.25
+"""The wait for a host that an earlier run has waited for, and the time between two connection attempts during it."""
 FIRST_SECONDS = 1.5
 """How long a caller waits for the first dial. TCP sends a lost packet again after one second."""
 BRIEF_SECONDS = 0.5
@@ -33,6 +40,8 @@ class Silence:
 
     seconds: float
     error: UnreachableError
+    relied_on: str = ""
+    """The earlier run that has waited the full timeout; empty if this run has to."""
 
 
 @dataclass(eq=False, slots=True)
@@ -55,9 +64,10 @@ class Dialler:
         self._first: _Dial | None = None
         self._error = earlier.error if earlier else None
         self._earlier_seconds = earlier.seconds if earlier else 0.0
+        self._relied_on = earlier.relied_on if earlier else ""
         self._since: float | None = None
         self._last_ended = time.monotonic()
-        self._has_responded = self._is_closed = self._is_watching = False
+        self._has_responded = self._is_closed = self._is_watching = self._is_trying = False
         self.is_provisional = False
         """`open` has not waited for the first dial, and `hand_over_to_survey` has not been called since."""
         self.has_returned = False
@@ -70,14 +80,24 @@ class Dialler:
             if self._has_responded or self._error is None:
                 return None
             own = 0.0 if self._since is None else time.monotonic() - self._since
-            return Silence(self._earlier_seconds + own, self._error)
+            return Silence(self._earlier_seconds + own, self._error, self._relied_on)
 
     @property
     def handover(self) -> Silence | None:
         """What a worker continues from. It would miss the answer to a first dial that is still open, so it starts over."""
         with self._changed:
-            silence = self.silence
-            return replace(silence, seconds=0.0) if silence and self._first in self._dials else silence
+            silence, is_open = self.silence, self.is_provisional and self._first in self._dials
+            return replace(silence, seconds=0.0) if silence and is_open else silence
+
+    @property
+    def address(self) -> str:
+        """The address and port that are dialled; empty behind a gateway, which limits logins and may ask for approval."""
+        endpoint = resolve(self._host)
+        return "" if endpoint.jumps or endpoint.proxy_command else f"{endpoint.address} port {endpoint.port}"
+
+    def rely_on(self, run: str) -> None:
+        """Shorten the wait, because that run has waited the full timeout at `address`. Call this before the first dial."""
+        self._relied_on = run
 
     def open(self) -> SshConnection:
         """Return a new connection. Raises the errors of `connect`, early if the host does not respond.
@@ -93,7 +113,8 @@ class Dialler:
                 dial = self._begin(endpoint, is_awaited=True)
                 if self._error is None:
                     self._first = dial
-                patience = PROXY_SECONDS if is_proxied else FIRST_SECONDS if dial is self._first else BRIEF_SECONDS
+                is_new = dial is self._first and not self._relied_on
+                patience = PROXY_SECONDS if is_proxied else FIRST_SECONDS if is_new else BRIEF_SECONDS
                 return self._await(dial, endpoint, patience)
         connection = connect(endpoint, self._seconds)
         with self._changed:
@@ -101,9 +122,16 @@ class Dialler:
         return connection
 
     def await_first_dial(self) -> None:
-        """Wait until the first dial has ended. `silence` is then what an ordinary connection would have found."""
+        """Wait until the first dial, or a shortened wait, has ended. `silence` then has the result."""
         with self._changed:
+            if self._relied_on and self._first in self._dials:
+                self.wait_out()
+                if self._relied_on:
+                    waited = f"in {SHORT_SECONDS:g} s, nor in {self._seconds:g} s during run {self._relied_on}"
+                    self._error = no_response(resolve(self._host), resolve(self._host), waited)
+                    return
             self._changed.wait_for(lambda: self._has_responded or self._first not in self._dials)
+            self._await_logins()
 
     def hand_over_to_survey(self) -> None:
         """Wait for the first dial on behalf of the survey, which then takes over its result."""
@@ -112,24 +140,26 @@ class Dialler:
             self.is_provisional = False
 
     def wait_out(self, *, leaving: float = 0.0) -> None:
-        """Wait until the host responds, or has been unreachable for the full timeout less `leaving` seconds."""
+        """Wait until the host responds, or has been unreachable for the whole wait less `leaving` seconds."""
         with self._changed:
             if self.silence and self._since is None:
                 self._since = time.monotonic()
                 self._begin(resolve(self._host), is_awaited=False)
-            while (silence := self.silence) and (left := self._seconds - leaving - silence.seconds) > 0:
+            while silence := self.silence:
+                left = (SHORT_SECONDS if silence.relied_on else self._seconds) - leaving - silence.seconds
+                if left <= 0:
+                    break
                 self._changed.wait(left)
+            if not leaving:
+                self._await_logins()
 
     def watch(self) -> None:
-        """Keep dialling an unreachable host until it responds or `close` is called.
-
-        A host behind a gateway is dialled only on request, because gateways limit logins and may ask for approval.
-        """
+        """Keep dialling an unreachable host until it responds or `close` is called, unless it is behind a gateway."""
         with self._changed:
             if self.silence and not self._is_watching:
-                self._is_watching, endpoint = True, resolve(self._host)
-                if not (endpoint.jumps or endpoint.proxy_command):
-                    threading.Thread(target=self._redial, args=(endpoint,), daemon=True).start()
+                self._is_watching = True
+                if self.address:
+                    start_daemon(self._redial, resolve(self._host))
 
     def close(self) -> None:
         """Begin no more dials in the background."""
@@ -146,6 +176,28 @@ class Dialler:
                 if not self._dials:
                     self._begin(endpoint, is_awaited=False)
                 self._changed.wait_for(is_over, PAUSE_SECONDS)
+
+    def _try_often(self, endpoint: Endpoint) -> None:
+        """Begin connection attempts at short intervals, for as long as the full wait would have lasted."""
+        with self._changed:
+            for _ in range(int(self._seconds / ATTEMPT_SECONDS)):
+                if self._changed.wait_for(lambda: self._is_closed or not self._relied_on, ATTEMPT_SECONDS):
+                    return
+                start_daemon(self._try_port, endpoint)
+
+    def _try_port(self, endpoint: Endpoint) -> None:
+        """Dial if the port answers. Were each attempt a dial, a host that returns would get dozens of logins at once."""
+        with suppress(OSError):
+            with suppress(ConnectionRefusedError):
+                socket.create_connection((endpoint.address, endpoint.port), FIRST_SECONDS).close()
+            with self._changed:
+                if self._relied_on:
+                    self._relied_on = ""
+                    self._begin(endpoint, is_awaited=False)
+
+    def _await_logins(self) -> None:
+        """Wait for the dials that the host has answered, because a login can outlast the wait."""
+        self._changed.wait_for(lambda: self._has_responded or all(dial.waiting for dial in self._dials))
 
     def _await(self, dial: _Dial, endpoint: Endpoint, patience: float) -> SshConnection:
         try:
@@ -168,7 +220,7 @@ class Dialler:
     def _begin(self, endpoint: Endpoint, *, is_awaited: bool) -> _Dial:
         dial = _Dial(is_awaited)
         self._dials.append(dial)
-        threading.Thread(target=self._complete, args=(dial, endpoint), daemon=True).start()
+        start_daemon(self._complete, dial, endpoint)
         return dial
 
     def _complete(self, dial: _Dial, endpoint: Endpoint) -> None:
@@ -193,13 +245,16 @@ class Dialler:
 
     def _note_response(self, *, is_alive: bool) -> None:
         self.has_returned |= is_alive and self._error is not None
-        self._has_responded = True
+        self._has_responded, self._relied_on = True, ""
 
     @contextmanager
     def _waiting(self, dial: _Dial, hop: Endpoint) -> Iterator[None]:
         """Mark the dial as waiting. The mark stays if the block fails without a response."""
         with self._changed:
             dial.waiting = hop, time.monotonic()
+            if self._relied_on and not self._is_trying:
+                self._is_trying = True
+                start_daemon(self._try_often, hop)
             if self._since is None or dial is self._first:  # the time that a jump host took does not count
                 self._since = time.monotonic()
             self._changed.notify_all()
@@ -210,4 +265,4 @@ class Dialler:
                 dial.waiting = None
             raise
         with self._changed:
-            dial.waiting = None
+            dial.waiting, self._relied_on = None, ""

@@ -11,6 +11,8 @@ import pytest
 from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import HostAwaited
 from requorum.facts.machine.service import FORCE_ENVIRONMENT
 from tests.rehearsal.hazards import assert_never_forced, firewall, force_without_election, refused, wait_state
 from tests.rehearsal.killed_runs import changes
@@ -183,6 +185,29 @@ def test_a_host_that_dropped_packets_responds_right_before_the_force(lab3: Lab, 
     in_parallel(lambda host: lab3.run(host, "systemctl start etcd"), LOST)
     lab3.wait_healthy()
     assert_not_forced(lab3, writes)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_a_host_responds_during_a_shortened_wait(lab3: Lab, tmp_path: Path, workers: str) -> None:
+    """A refusal has waited in full, so the next runs wait less. That ends once a run has seen a host come back."""
+    broken(lab3, LOST, "stopped")
+    inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
+    for host in LOST:
+        firewall(lab3, host, port=22)
+    refusal = run(lab3, "-n", workers)
+    assert_outcome(refusal, exit=6, outcome="refused", verdict="unproven", says=["port 22 in 10 s)"])
+    plan = run(lab3, "--plan", inventory=inventory)
+    assert f"in 3 s, nor in 10 s during run {refusal.journal.parent.name}" in plan.journal.read_text(encoding="utf-8")
+    assert any(isinstance(entry.record, HostAwaited) for entry in Journal(plan.journal).entries())
+    with pause_at(f"{FORCE} read 1", lambda: remove_firewall(lab3, LOST[0]), tmp_path / "meet") as beside:
+        done = run(lab3, "-p", "saboteur", "-n", workers, inventory=inventory, beside=beside)
+    assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reachable over SSH")
+    firewall(lab3, LOST[0], port=22)
+    abort = run(lab3, "--abort", inventory=inventory)
+    assert "port 22 in 10 s" in abort.journal.read_text(encoding="utf-8")
+    for host in LOST:
+        remove_firewall(lab3, host)
 
 
 @pytest.mark.full

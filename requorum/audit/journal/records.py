@@ -354,6 +354,20 @@ class WaitBegan:
 
 
 @dataclass(frozen=True)
+class HostAwaited:
+    """How long the run has waited for a host that did not respond to SSH. The next run may then wait less."""
+
+    kind: ClassVar[str] = "host-awaited"
+    step: str
+    host: str
+    address: str
+    """With the port. It is empty for a host behind a gateway."""
+    seconds: float
+    full_wait_by: str
+    """The run that has waited the full timeout: this one or an earlier one. It is empty if there is none to rely on."""
+
+
+@dataclass(frozen=True)
 class Noted:
     """A note for the reader, such as a warning, a manual task, or that the cluster accepts writes again."""
 
@@ -477,6 +491,7 @@ Record = (
     | ChangeIntended
     | ChangeEnded
     | WaitBegan
+    | HostAwaited
     | Noted
     | SectionBegan
     | SectionEnded

@@ -74,6 +74,10 @@ class _Step:
                 events.append(WaitReport(entry.at, "", record.what, record.seconds))
             case records.Noted():
                 events.append(NoteReport(entry.at, record.host, record.text, record.topic))
+            case records.HostAwaited():
+                full = f" Run {record.full_wait_by} waited the full timeout." if record.full_wait_by else ""
+                text = f"{record.host} has not responded to SSH for {record.seconds:.1f} s of this run.{full}"
+                events.append(NoteReport(entry.at, record.host, text, ""))
             case records.Attached():
                 events.append(AttachmentReport(entry.at, record))
             case records.SectionBegan():

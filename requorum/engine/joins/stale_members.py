@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import shlex
 import socket
+import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import Future, wait
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
@@ -19,7 +20,7 @@ from requorum import invocation
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.verdict.unreachable import Survey, likely_urls
-from requorum.engine import locks
+from requorum.engine import locks, waits
 from requorum.engine.comparisons.hashes import COMPACTED, DatabaseFile, has_same_hash, page_bounds, require_revision
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
@@ -39,7 +40,7 @@ from requorum.remote.connection import connect
 from requorum.remote.control_lock import LockedError
 from requorum.remote.dialler import BRIEF_SECONDS, Dialler
 from requorum.remote.endpoint import resolve
-from requorum.threads import map_concurrently
+from requorum.threads import map_concurrently, start_daemon
 
 Seen = TypeVar("Seen")
 
@@ -71,7 +72,23 @@ class _OpenPort:
         return f"{self.url} accepts connections from {self.seen_from}."
 
 
+class _LongProbes(dict[float, Future[list[str]]]):
+    """The long probes that this process has begun, by the time of their start."""
+
+
 # Before the forced start
+
+
+def begin_probe(cluster: Cluster) -> None:
+    """Begin the long probe of `check_none_returned` now, if the wait is shortened. It must still be running then."""
+    run = cluster.run
+    if run.changes and any(silence.relied_on for one in run.diallers.values() if (silence := one.silence)):
+        _begin_long_probe(run, cluster.reached)
+
+
+def _begin_long_probe(run: Run, reached: Sequence[HostFacts]) -> None:
+    probes = run.resource(_LongProbes, lambda _: _LongProbes())
+    probes[time.monotonic()] = start_daemon(_probe, run, reached, PROBE_SECONDS, {})
 
 
 def check_none_returned(cluster: Cluster) -> list[Problem]:
@@ -80,7 +97,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
     SSH is tried from the control node, and etcd's ports from the control node and every reachable host, all concurrently.
     A refused connection is not a sign of life: a host that was declared lost may well be running without etcd.
 
-    A recovery goes on only after a full timeout without a response, counted from the survey's first dial.
+    A recovery goes on only after the whole wait without a response, counted from the survey's first dial.
     """
     run, reached = cluster.run, cluster.reached
     run.defer_if_assumed()
@@ -89,6 +106,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
         return []
     signs = _find_signs_of_life(run, unreachable, reached)
     if not signs:
+        waits.record_waits(run)
         return []
     lines = ["A host that was unreachable in the survey is back.", *signs]
     diagnosis = cluster.diagnose_again()
@@ -105,28 +123,25 @@ def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequ
     """
     diallers = {host.name: one for host in unreachable if (one := run.diallers.get(host.name))}
 
-    def probe(seconds: float, through: Mapping[str, Dialler]) -> list[str]:
-        probes: list[Callable[[], Sequence[object]]] = [
-            *(partial(_probe_ssh, host, run.surveyor, through.get(host.name)) for host in unreachable),
-            *_port_probes(foreign_urls(reached), reached, run, seconds),
-        ]
-        return [str(sign) for sign in _run_concurrently(probes)]
-
     def wait_out(leaving: float) -> None:
         for dialler in diallers.values():
             dialler.wait_out(leaving=leaving)
 
     if not run.changes:
-        return probe(BRIEF_SECONDS, diallers)
-    with ThreadPoolExecutor(max_workers=1) as pool:
-        wait_out(PROBE_SECONDS)
-        long = pool.submit(probe, PROBE_SECONDS, {})
-        if wait([long], PROBE_SECONDS - BRIEF_SECONDS).done and long.result():
-            return long.result()
-        wait_out(BRIEF_SECONDS)
-        brief = probe(BRIEF_SECONDS, diallers)
-        wait_out(0)
-        signs = list(dict.fromkeys((*long.result(), *brief)))
+        return _probe(run, reached, BRIEF_SECONDS, diallers)
+    wait_out(PROBE_SECONDS)
+    probes, oldest = run.resource(_LongProbes, lambda _: _LongProbes()), time.monotonic() - PROBE_SECONDS
+    if not any(began > oldest for began in probes):
+        _begin_long_probe(run, reached)
+    began = min(began for began in probes if began > oldest)
+    long = probes[began]
+    if wait([long], max(0.0, began + PROBE_SECONDS - BRIEF_SECONDS - time.monotonic())).done and long.result():
+        return long.result()
+    wait_out(BRIEF_SECONDS)
+    brief = _probe(run, reached, BRIEF_SECONDS, diallers)
+    wait_out(0)
+    so_far = (sign for at, one in probes.items() if at <= began or one.done() for sign in one.result())
+    signs = list(dict.fromkeys((*so_far, *brief)))
     returned = (name for name, dialler in diallers.items() if dialler.has_returned)
     return signs or [f"{name} has responded to SSH." for name in returned if not _is_reprovisioned(name, run.surveyor)]
 
@@ -252,6 +267,14 @@ def _lock(run: Run, facts: HostFacts) -> None:
 
 def _unreachable_hosts(run: Run) -> list[EtcdHost]:
     return [run.inventory.host(name) for name, facts in run.survey.items() if isinstance(facts, UnreachableHost)]
+
+
+def _probe(run: Run, reached: Sequence[HostFacts], seconds: float, through: Mapping[str, Dialler]) -> list[str]:
+    probes: list[Callable[[], Sequence[object]]] = [
+        *(partial(_probe_ssh, host, run.surveyor, through.get(host.name)) for host in _unreachable_hosts(run)),
+        *_port_probes(foreign_urls(reached), reached, run, seconds),
+    ]
+    return [str(sign) for sign in _run_concurrently(probes)]
 
 
 def _run_concurrently(probes: Sequence[Callable[[], Sequence[Seen]]]) -> list[Seen]:

@@ -140,6 +140,8 @@ class Surveyor:
     """What the inventory says about each host's deployment."""
     trials: dict[tuple[str, int | None], Trial] = field(default_factory=dict)
     """How a copy of each failing member's data has started in this run, by host and member ID."""
+    probed_earlier: set[str] = field(default_factory=set)
+    """The hosts that a recent run has probed in vain. The survey probes their ports only briefly, until `finish_probe`."""
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
     _projects: set[Project] = field(default_factory=set, init=False, repr=False, compare=False)
     """The Compose projects of the hosts that were surveyed."""
@@ -179,7 +181,9 @@ class Surveyor:
             reached |= each(others, "facts", lambda name: self._with_fresh_status(reached[name]))
         reached |= self._with_histories(reached)
         if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
-            reached |= self._with_listening_peers(reached, _seconds_to_probe(reached, before))
+            is_brief = not before and set() < found.keys() - reached.keys() <= self.probed_earlier
+            seconds = BRIEF_SECONDS if is_brief else _seconds_to_probe(reached, before)
+            reached |= self._with_listening_peers(reached, seconds)
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
 
     def _each_host(self, read: Callable[[str], HostFacts | UnreachableHost]) -> dict[str, HostFacts | UnreachableHost]:
@@ -235,6 +239,13 @@ class Surveyor:
 
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return read_histories(self.remotes, reached, self.data)
+
+    def finish_probe(self, survey: Mapping[str, HostFacts | UnreachableHost]) -> dict[str, HostFacts]:
+        """Make up for a brief probe, and return the new facts. Only the forced start has a long probe of its own."""
+        reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
+        was_brief = self.probed_earlier & (survey.keys() - reached.keys())
+        self.probed_earlier.clear()
+        return self._with_listening_peers(reached, ports.SECONDS) if was_brief else {}
 
     def probe_ports_again(self, survey: Mapping[str, HostFacts | UnreachableHost]) -> dict[str, HostFacts]:
         """Return the facts of the reached hosts, with the URLs of other members that accept connections now."""

@@ -20,6 +20,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.engine.survey.surveyor import Surveyor, as_unreachable
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.network import ports
 from requorum.inventory.decisions import with_decisions
 from requorum.procedures import inspection
 from requorum.procedures.restore.snapshots.source import SnapshotSource
@@ -169,6 +170,9 @@ class Case:
     lost: tuple[str, ...] = names(1, 2)
     steps: tuple[Path, ...] = ()
     error: OSError | None = NO_ROUTE
+    probed_earlier: tuple[str, ...] = ()
+    probes: list[float] = field(default_factory=list)
+    """The timeouts of the probes of etcd's ports that followed the survey."""
 
 
 @pytest.fixture
@@ -191,11 +195,13 @@ def run(case: Case, sshd: Sshd, network: FakeNetwork, tmp_path: Path, monkeypatc
     monkeypatch.setattr(Dialler, "hand_over_to_survey", release_and_finish)
     monkeypatch.setattr(Surveyor, "all", lambda _: {name(0): case.first, name(1): read(1), name(2): read(2)})
     monkeypatch.setattr(Surveyor, "probe_ports_again", lambda *_: {})
+    monkeypatch.setattr(Surveyor, "_with_listening_peers", lambda _, __, seconds: case.probes.append(seconds) or {})
     monkeypatch.setattr(Remote, "_execute", lambda *_: pytest.fail("a command was to be run"))
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
     monkeypatch.setattr("requorum.platforms.patroni.fixture._read_clusters", lambda *_: ())
     listed = with_decisions(replace(inventory(), steps=case.steps), Decisions(lost=case.lost))
     with closing(Run(case.mode, listed, tmp_path, "20261219T180000Z", "eve@desk", 1, ())) as found:
+        found.surveyor.probed_earlier.update(case.probed_earlier)
         inspection.examine(found, may_go_ahead=True)
         yield found
 
@@ -225,6 +231,11 @@ WAITING = {
 def test_any_other_run_waits_for_the_first_dial(run: Run) -> None:
     assert run.unanswered == []
     assert "No route to host" in str(run.survey[name(1)])
+
+
+@pytest.mark.parametrize("case", [replace(one, probed_earlier=names(1, 2), probes=[]) for one in WAITING.values()])
+def test_any_other_run_makes_up_for_a_brief_probe(run: Run, case: Case) -> None:
+    assert case.probes == [ports.SECONDS]
 
 
 @pytest.mark.parametrize("case", [Case(lost=(), error=None)])

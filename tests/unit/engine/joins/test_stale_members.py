@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import threading
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,6 +14,7 @@ import pytest
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.unreachable import likely_urls
 from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.joins import stale_members
 from requorum.engine.joins.stale_members import (
     check_no_data_returned,
     check_none_returned,
@@ -82,12 +84,15 @@ def cluster(
     listed = Inventory(Path("prod.yaml"), "0" * 64, "prod", Etcd("auto", (host,)))
     surveyor = Surveyor({name(1): cast("Remote", SimpleNamespace(batch=batch))}, "/backup", lost=frozenset({name(1)}))
     remotes = {name(0): Shell(), name(1): Shell()}
+    resources: dict[type, object] = {}
     run = SimpleNamespace(
         survey=survey,
         inventory=listed,
         remotes=remotes,
         surveyor=surveyor,
         diallers={},
+        reached={},
+        resource=lambda kind, make: resources.setdefault(kind, make(None)),
         changes=True,
         defer_if_assumed=lambda: None,
     )
@@ -119,6 +124,29 @@ def test_a_host_that_responds_at_the_very_end_of_the_timeout_is_back() -> None:
     found.run.diallers[name(1)] = cast("Dialler", fake)
     [problem] = check_none_returned(found)
     assert f"{name(1)} has responded to SSH." in problem.summary
+
+
+@pytest.mark.parametrize(("age", "long_probes"), [(1, 1), (3, 2)])
+def test_an_early_probe_counts_only_while_it_runs(monkeypatch: pytest.MonkeyPatch, age: int, long_probes: int) -> None:
+    """Whatever it has found is reported in either case."""
+    found, clock, probes, has_begun = cluster(closed()), [100.0], [], threading.Event()
+
+    def probe(run, reached, seconds, through):
+        probes.append(seconds)
+        is_first = len(probes) == 1
+        has_begun.set()
+        return ["An early sign."] if is_first else []
+
+    monkeypatch.setattr(stale_members, "_probe", probe)
+    monkeypatch.setattr(stale_members, "time", SimpleNamespace(monotonic=lambda: clock[0]))
+    fake = SimpleNamespace(silence=SimpleNamespace(relied_on="EARLIER"), has_returned=False, wait_out=lambda **_: None)
+    found.run.diallers[name(1)] = cast("Dialler", fake)
+    stale_members.begin_probe(found)
+    assert has_begun.wait(60)
+    clock[0] += age
+    [problem] = check_none_returned(found)
+    assert "An early sign." in problem.summary
+    assert probes.count(stale_members.PROBE_SECONDS) == long_probes
 
 
 def test_a_host_that_closes_the_ssh_connection_is_back() -> None:
