@@ -149,7 +149,7 @@ class VerifyOnCopy(Change):
 
     def act(self) -> str:
         data, wal = quote(self.data_dir), quote(self.wal_dir)
-        needs_login = self.prediction is not None and self.prediction.needs_login
+        needs_login = self.prediction is not None and self.prediction.auth is not None
         ask = sandbox.ALL_KEYS
         if isinstance(self.prediction, PendingWrites):
             ask = sandbox.changes_since(self.prediction.db.revision)

@@ -25,8 +25,9 @@ class BumpPlan:
 
 def can_bump_in_database(facts: HostFacts) -> bool:
     """Return whether a survivor can be bumped without new IDs. That needs a rehearsed version of etcd, and a sandbox."""
-    db = facts.on_disk.db if facts.on_disk else None
-    lacks_login = db is not None and db.auth_enabled and "openssl" in facts.machine.missing
+    data = facts.on_disk
+    may_need_login = data is not None and data.db is not None and (data.db.auth_enabled or data.may_switch_auth)
+    lacks_login = may_need_login and "openssl" in facts.machine.missing
     has_sandbox = not check_sandbox(facts, "tries the bump") and not lacks_login
     return has_sandbox and capabilities(facts.machine.etcd_version).bumps_in_database
 

@@ -80,7 +80,8 @@ def check_reports(run: Run) -> list[Problem]:
 def _check_login(run: Run) -> tuple[bool, list[Problem]]:
     found = run.current_diagnosis
     users = read_users(found.snapshot) if found.snapshot else None
-    return LoginCheck(run.inventory.etcd.auth, run.remotes, run.reached, found, users).run()
+    etcd = run.inventory.etcd
+    return LoginCheck(etcd.auth, run.remotes, run.reached, found, users, etcd.keep_tail).run()
 
 
 def _refuse_unknown_repairs(run: Run, found: Diagnosis) -> Diagnosis:

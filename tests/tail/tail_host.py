@@ -50,7 +50,7 @@ class LocalHost:
         self,
         script: str,
         *,
-        seconds: float,
+        seconds: float = 60,
         change: bool = False,
         clients_data: bool = False,
         stdin: bytes = b"",

@@ -56,8 +56,20 @@ def write_with_refusals(ctl: Etcdctl) -> None:
     assert not ctl(APP, "del", "z")
 
 
+def copy_at(member: Member, revision: int, to: Path) -> bytes:
+    """Copy the database once it has this revision, and return its content."""
+
+    def has_revision() -> bool:
+        member.copy_database(to)
+        return read_image(to.read_bytes()).revision == revision
+
+    until("the database to be committed", has_revision)
+    return to.read_bytes()
+
+
 @pytest.mark.full
-def test_refused_writes_are_predicted(etcds: list[Etcd], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_enabled_in_wal", [False, True])
+def test_refused_writes_are_predicted(etcds: list[Etcd], tmp_path: Path, monkeypatch, is_enabled_in_wal: bool) -> None:
     """The sandbox is queried once with the password, and once without, when it needs a certificate."""
 
     class HostWithLogin(LocalHost):
@@ -72,17 +84,14 @@ def test_refused_writes_are_predicted(etcds: list[Etcd], tmp_path: Path, monkeyp
         with Cluster.of(etcd, data.with_name("cluster"), 1) as cluster:
             [member] = cluster.members
             ctl = Etcdctl(member)
+            assert ctl(NOBODY, "put", "before", "v")
+            before_users = copy_at(member, 2, old)
             assert ctl(NOBODY, "user", "add", ROOT)
             grants = ("readwrite a b", "write b c", "write c", "read r s")
             setup = [f"user add {APP}", "role add app", *(f"role grant-permission app {one}" for one in grants)]
             setup += ["user grant-role app app", "role add root", "user grant-role root root", "auth enable"]
             assert all(ctl.each(NOBODY, *setup) + ctl.each(ROOT, "put first v"))
-
-            def has_first(member: Member = member, old: Path = old) -> bool:
-                member.copy_database(old)
-                return read_image(old.read_bytes()).revision == 2
-
-            until("the database to be committed", has_first)
+            copy_at(member, 3, old)
             write_with_refusals(ctl)
             revision, keys = parse_keys(ctl(ROOT, "get", "", "--prefix", "-w", "json"))
             cluster.kill()
@@ -96,6 +105,9 @@ def test_refused_writes_are_predicted(etcds: list[Etcd], tmp_path: Path, monkeyp
         assert not users["root"].has_password(b"other")
         assert (found.db.auth.is_root("root"), found.db.auth.is_root("app")) == (True, False)
         assert "$2" not in repr(found.db) + repr(users)
+        if is_enabled_in_wal:
+            (data / "member/snap/db").write_bytes(before_users)
+            found = read(LocalHost(etcd), facts_of(data))
         commit_below(data, (found.consistent_index or 0) + 1)
 
         for name, login in (("password", ROOT), ("certificate", NOBODY)):

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from typing import TypeVar
 
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.survey.member_data import predict_keys
 from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.auth_store import ROOT, AuthStore
+from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
 from requorum.facts.state import login
 from requorum.facts.state.api import denial_in
@@ -33,6 +36,7 @@ class LoginCheck:
     diagnosis: Diagnosis
     restored_users: AuthStore | None = None
     """The users in the snapshot. In a restore they count instead of the survivor's."""
+    keeps_tail: bool = True
 
     def run(self) -> tuple[bool, list[Problem]]:
         """Return whether v3 authentication was found enabled, and why Requorum cannot log in. Raises RemoteError."""
@@ -54,21 +58,32 @@ class LoginCheck:
         if survivor.api.is_healthy:
             is_enabled, problems = self._check_live(survivor, hosts)
         else:
-            store = survivor.data.db.auth if survivor.data and survivor.data.db else None
-            is_enabled, problems = self._check_stored(survivor, hosts, store)
+            is_enabled, problems = self._check_data(survivor, hosts)
         # The v2 API has its own users. If the credentials are for the v3 API, the v2 comparisons are skipped instead.
         if survivor.v2.denied and not is_enabled:
             problems.append(authentication.v2_denial(survivor, auth))
         return is_enabled, problems
 
+    def _check_data(self, survivor: HostFacts, hosts: list[HostFacts]) -> tuple[bool, list[Problem]]:
+        """Check against the users that the survivor will have once it has applied its WAL."""
+        data = survivor.data
+        if data and data.may_switch_auth:
+            commit = data.last_keepable_index if self.keeps_tail else data.last_committed
+            with suppress(DataError):  # The steps that need a prediction report this.
+                predicted = predict_keys(self.remotes[survivor.name], survivor, data, commit, may_vote=True)
+                return self._check_stored(survivor, hosts, predicted.auth, is_predicted=True)
+        return self._check_stored(survivor, hosts, data.db.auth if data and data.db else None)
+
     def _check_stored(
-        self, survivor: HostFacts, hosts: list[HostFacts], store: AuthStore | None
+        self, survivor: HostFacts, hosts: list[HostFacts], store: AuthStore | None, *, is_predicted: bool = False
     ) -> tuple[bool, list[Problem]]:
         if store is None:
             return False, []
         problems: list[Problem] = []
         if self.auth and (password := self.remotes[survivor.name].etcd_login.password):
-            problems = authentication.check_password(survivor.name, self.auth, password, store)
+            user = store.users.get(self.auth.user)
+            if not (is_predicted and user and not user.password_hash):  # see `Prediction.auth`
+                problems = authentication.check_password(survivor.name, self.auth, password, store)
             if not problems and authentication.uses_password(survivor, self.auth):
                 problems = authentication.check_user(survivor.name, self.auth, store)
         return True, problems or self._check_common_names(hosts, store.is_root)

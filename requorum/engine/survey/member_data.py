@@ -161,12 +161,12 @@ def compute_expected_state(
         return ExpectedState(found.sha256, pending or _predict(remote, facts, found, commit))
 
 
-def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Prediction:
-    """Predict every key of a stopped member at index `commit`, from its whole database.
+def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int, *, may_vote: bool = False) -> Prediction:
+    """Predict every key of a member at index `commit`, from its whole database. It must be stopped, unless it `may_vote`.
 
     Raises as `compute_expected_state` does.
     """
-    with _unapplied(remote, facts, data, commit) as found:
+    with _unapplied(remote, facts, data, commit, may_vote=may_vote) as found:
         return _predict(remote, facts, found, commit)
 
 

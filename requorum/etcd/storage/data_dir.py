@@ -76,6 +76,8 @@ class DataDir:
     """The members whose start the WAL records, committed or not."""
     unapplied_writes: int | None = None
     """How many entries above the consistent index may raise the revision; None if they were not counted."""
+    may_switch_auth: bool = False
+    """One of those entries asks to enable or disable authentication, so the database may be wrong about it."""
     is_kubernetes: bool = False
     """The WAL segments that were read have a write to a key of Kubernetes."""
     removal_index: int = 0
@@ -383,7 +385,7 @@ def inspect_data(
     problems: list[str] = []
     log: Log | None = None
     tail: Tail | None = None
-    unapplied_writes: int | None = None
+    unapplied: Tail | None = None
     scan = scan or WalScan()
     try:
         if segments:
@@ -393,7 +395,7 @@ def inspect_data(
                 settled = max(log.commit, applied)
                 tail = read_tail(entries.above(settled), settled, log.last_index, log.conf_changes)
                 if log.last_index - applied <= MAX_COUNTED and (log.first_index or 0) <= applied + 1:
-                    unapplied_writes = read_tail(entries.above(applied), applied, log.last_index, ()).writes
+                    unapplied = read_tail(entries.above(applied), applied, log.last_index, ())
     except DataError as error:
         problems.append(f"the write-ahead log cannot be read: {error}")
     detector, writes = scan.detector, scan.writes
@@ -427,6 +429,7 @@ def inspect_data(
     is_all_in_wal = (
         known and log is not None and db is not None and not log.is_restored and db.revision <= log.last_index
     )
+    switch = "auth disable" if db and db.auth_enabled else "auth enable"
     return DataDir(
         log,
         db,
@@ -438,7 +441,8 @@ def inspect_data(
         busy=busy,
         first_start=detector.first_start,
         announced=frozenset(detector.announced),
-        unapplied_writes=unapplied_writes,
+        unapplied_writes=unapplied.writes if unapplied else None,
+        may_switch_auth=unapplied is not None and switch in dict(unapplied.kinds),
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
         removal_index=detector.removal_index,
         own_entries=frozenset(detector.own_entries),

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
 from requorum.etcd.storage.backend import Db, read_buckets, read_image, revision_of
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError, GapError
@@ -30,8 +31,8 @@ ALARMS = {"NOSPACE": NOSPACE, "CORRUPT": 2}
 class Prediction:
     revision: int
     keys: Mapping[bytes, Key] = field(repr=False, compare=False)
-    needs_login: bool = field(default=False, compare=False)
-    """Authentication is enabled at that revision."""
+    auth: AuthStore | None = field(default=None, compare=False)
+    """The users and roles, if authentication is enabled at that revision. A user that an entry has changed has no password."""
 
     @cached_property
     def sha256(self) -> str:
@@ -80,13 +81,15 @@ def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = 
     applied = db.consistent_index or 0
     ranges = tuple(compared_ranges(read_request(e.data) for e in entries if applied < e.index <= commit and not e.type))
     store = read_keyspace(image, lambda key: any(key in one for one in ranges))
-    return apply_entries(store, db, entries, commit, version)
+    return apply_entries(store, db, entries, commit, version, read_users_and_roles(image))
 
 
-def apply_entries(store: Keyspace, db: Db, entries: Iterable[Entry], commit: int, version: str) -> Prediction:
-    """Apply the entries that `db` lacks to `store`, which has its keys. Raises as `predict` does."""
+def apply_entries(
+    store: Keyspace, db: Db, entries: Iterable[Entry], commit: int, version: str, dormant: AuthStore | None = None
+) -> Prediction:
+    """Apply the entries that `db` lacks to `store`, which has its keys. See `Gate.dormant`. Raises as `predict` does."""
     applied = db.consistent_index or 0
-    gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED))
+    gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED), dormant)
     last = applied
     try:
         for entry in gate.replay((one for one in entries if one.index <= commit), applied):
@@ -97,7 +100,7 @@ def apply_entries(store: Keyspace, db: Db, entries: Iterable[Entry], commit: int
         raise DataError(f"WAL entry {last + 1}: {error}") from None
     if last < commit:
         raise DataError(f"expected the WAL to reach entry {commit}, found {last} as the last one")
-    return Prediction(store.revision, store.keys, needs_login=gate.auth is not None)
+    return Prediction(store.revision, store.keys, gate.auth)
 
 
 def empty_keyspace(db: Db, wanted: Callable[[bytes], bool]) -> Keyspace:
@@ -127,6 +130,15 @@ def load_keys(image: Image, store: Keyspace) -> None:
         name, key = found.bytes(1), Key(found.number(2), main, found.number(4), signed(found.number(6)))
         # `snapshot restore --bump-revision` leaves a record without a name, which clients do not see.
         store.load_record(main, name, key if name and not tombstone else None, found.bytes(5))
+
+
+def read_users_and_roles(image: Image | None) -> AuthStore:
+    """Return the users and roles of a base, even if authentication is disabled. etcd begins at their revision 1."""
+    if image is None:
+        return AuthStore(1, {}, {})
+    buckets = read_buckets(image)
+    state, users, roles = (dict(buckets.get(name, ())) for name in (b"auth", b"authUsers", b"authRoles"))
+    return read_auth_store(int.from_bytes(state.get(b"authRevision", b""), "big") or 1, users.values(), roles.values())
 
 
 WITH_LEASES = "--keys-only --sort-by=VALUE"

@@ -13,6 +13,7 @@ from collections.abc import Generator, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Db, find_remote_buckets
 from requorum.etcd.storage.bolt_pages import HEAD
 from requorum.etcd.storage.bolt_reader import Range, Reader
@@ -50,8 +51,8 @@ class PendingWrites:
     commit: int
     version: str
     entries: tuple[Entry, ...] = field(repr=False)
-    needs_login: bool
-    """Authentication is enabled after the last entry."""
+    auth: AuthStore | None = field(repr=False)
+    """See `Prediction.auth`."""
     reads: tuple[str, ...] = field(repr=False)
     """Transactions in etcdctl's syntax, each on one line, with tabs between the operations."""
     asked_leases: tuple[int, ...] = field(repr=False)
@@ -155,7 +156,7 @@ def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) 
             size += 2 * len(kept[-1].data) + _ENTRY_OVERHEAD
             if size > MAX_BYTES or (isinstance(request, Compact) and request.revision > db.revision):
                 return None
-        needs_login = apply_entries(empty_keyspace(db, lambda key: False), db, kept, commit, version).needs_login
+        auth = apply_entries(empty_keyspace(db, lambda key: False), db, kept, commit, version).auth
     except DataError:
         return None
     operations = list(flattened(requests))
@@ -166,7 +167,7 @@ def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) 
     if len(asked) > MAX_LEASES or min(used, default=0) < 0:
         return None
     reads = tuple(_reads(operations, db.revision))
-    return PendingWrites(db, commit, version, tuple(kept), needs_login, reads, tuple(sorted(asked)), bool(used))
+    return PendingWrites(db, commit, version, tuple(kept), auth, reads, tuple(sorted(asked)), bool(used))
 
 
 def flattened(requests: Iterable[Request | Operation]) -> Iterator[Request | Operation]:

@@ -13,11 +13,10 @@ from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequen
 from dataclasses import dataclass, field
 
 from requorum import progress
-from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
-from requorum.etcd.storage.backend import read_buckets, read_image
+from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import empty_keyspace, load_keys
+from requorum.etcd.storage.expected_state import empty_keyspace, load_keys, read_users_and_roles
 from requorum.etcd.storage.kubernetes_objects import Links, read_metadata
 from requorum.etcd.storage.mvcc import Key, KeyRange, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
@@ -150,15 +149,6 @@ def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], i
                 raise DataError(f"WAL entry {entry.index}: {error}") from None
     keys, ranges = {one.key for one in found if not one.end}, [one for one in found if one.end]
     return (lambda key: key in keys or any(key in one for one in ranges)) if ranges else keys.__contains__, count
-
-
-def read_users_and_roles(image: Image | None) -> AuthStore:
-    """Return the users and roles of a base, even if authentication is disabled. etcd begins at their revision 1."""
-    if image is None:
-        return AuthStore(1, {}, {})
-    buckets = read_buckets(image)
-    state, users, roles = (dict(buckets.get(name, ())) for name in (b"auth", b"authUsers", b"authRoles"))
-    return read_auth_store(int.from_bytes(state.get(b"authRevision", b""), "big") or 1, users.values(), roles.values())
 
 
 @dataclass

@@ -102,7 +102,10 @@ def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable
             unread = unread or f"WAL entry {entry.index}: {error}"
             kinds["unreadable entry"] += 1
             continue
-        kinds[_LABELS.get(type(request), "entry without keys")] += 1
+        if isinstance(request, Auth) and request.what in ("auth enable", "auth disable"):
+            kinds[request.what] += 1
+        else:
+            kinds[_LABELS.get(type(request), "entry without keys")] += 1
         for name in _written_keys(request):
             if len(named) < SHOWN:
                 named[name] = None

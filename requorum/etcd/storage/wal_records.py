@@ -11,13 +11,12 @@ from dataclasses import dataclass, field
 
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_reader import Image
-from requorum.etcd.storage.expected_state import empty_keyspace, load_keys
+from requorum.etcd.storage.expected_state import empty_keyspace, load_keys, read_users_and_roles
 from requorum.etcd.storage.mvcc import VALUE, Key, KeyRange, Keyspace
 from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.replayed import flattened
 from requorum.etcd.storage.requests import Delete, Put, Revoke, Txn, read_request
-from requorum.etcd.storage.timeline import read_users_and_roles
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import Capabilities
 
