@@ -55,10 +55,10 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
 
 @step(47.5, "Bump the revision", on=bumped_late, when=FROM_SURVIVOR)
 def test_bump_revision(host: Host, cluster: Cluster) -> None:
-    """This step makes the bump if step 41.7 could not make it before the first start.
+    """Step 41.7 normally bumps the revision before etcd starts. If that step was skipped, this one makes the bump.
 
-    That happens after an alarm, with `snapshot restore`, on a cluster that is already forced, and with a plan from before 0.3.0.
-    The bump is made and tried on a copy. The member is stopped first, so that it acknowledges no further write.
+    It stops etcd, so that no further write is acknowledged. It then bumps a copy of the data, and starts etcd on that copy.
+    docs/design/revision-bump.md lists the cases in which this is needed.
     """
     facts, bump = host.facts, BumpCheck(cluster)
     with precondition("the survivor is the only voting member", after=42):
@@ -90,7 +90,7 @@ def stop_and_bump_copy(executor: Executor, host: Host, cluster: Cluster, bump: B
     try:
         executor.apply(operations.fence.fence_host(host.etcd.read_facts("unit", "mark")))
         require(bump.check_nothing_lost())
-        executor.apply(operations.bump.stage(host.facts, cluster.recovery, bump.record))
+        executor.apply(bump.stage_copy())
         return bump.staged_revision()
     except Exception:  # The old data is untouched, so the outage need not last until the next run.
         executor.attempt(operations.bump.cancel(host.facts, cluster.recovery))

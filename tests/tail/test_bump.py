@@ -4,20 +4,27 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.comparisons.hashes import DatabaseFile, has_hashes_of_copy
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
+from requorum.engine.survey.authentication import LoginCheck
 from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.expected_state import parse_keys
 from requorum.facts.bump import parse_forced_copy
 from requorum.facts.marker import DatabaseBump
+from requorum.inventory import EtcdAuth
 from requorum.procedures.bump import changes as bump
+from tests.tail import tail_host
 from tests.tail.members import BUMP, KEYS, FakeRemote, ctl, everything, put
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_copy_comparison import facts_of
+from tests.tail.test_permissions import NOBODY, ROOT, Etcdctl
 
 
 class FakeHost(FakeRemote):
@@ -41,9 +48,8 @@ def stop_and_stage(member: Member, force: bump.Force | None = None) -> Path:
     snap, wal, staging = member.data / "member/snap", member.data / "member/wal", member.folder / "bump"
     original = (snap / "db").read_bytes()
     paths = map(str, (snap, wal, staging, member.folder / "scratch"))
-    change = bump.StageBump(
-        "etcd-0", *paths, DatabaseBump(0, 0, BUMP), member.name, (), member.etcd.version, force=force
-    )
+    record, report = DatabaseBump(0, 0, BUMP), str(member.folder / "report")
+    change = bump.StageBump("etcd-0", *paths, record, member.name, (), member.etcd.version, force=force, report=report)
     assert change.do(FakeHost(member))
     assert (snap / "db").read_bytes() == original
     return staging.with_suffix(".staged")
@@ -98,7 +104,7 @@ def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) 
             cluster.kill()
             (member.data / "member/snap/db").write_bytes(backup.read_bytes())
 
-            force = bump.Force(str(backup), str(report), is_behind, etcd.supports_hash)
+            force = bump.Force(str(backup), False, is_behind, etcd.supports_hash)
             member.directory = stop_and_stage(member, force).name
             member.start([member])
             until("the member, alone and without the flag", member.serves)
@@ -122,6 +128,72 @@ def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) 
                 joiner = join(cluster, member)
                 assert put(joiner, {b"later": b"x"}) == revision + 1
                 assert len(joiner.client(30).call("cluster/member/list")["members"]) == 2
+
+
+def test_report_of_a_discarded_copy_does_not_outlast_the_next_bump(etcds: list[Etcd], tmp_path: Path) -> None:
+    """The survivor's revision then passes the one in that report, although it does not run on that copy."""
+    with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
+        [member], report = cluster.members, tmp_path / "report"
+        stop_and_stage(member, bump.Force(str(member.data / "member/snap/db"), False, False, False))
+        assert parse_forced_copy(report.read_text())
+        stop_and_stage(member)
+        assert not report.exists()
+
+
+@pytest.mark.full
+def test_authentication_that_only_the_wal_enables(etcds: list[Etcd], tmp_path: Path) -> None:
+    """The login check must notice it, and the sandbox must get a certificate for root."""
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1) as cluster:
+            [member], backup = cluster.members, cluster.folder / "db"
+            base, run = put(member, {b"old": b"x"}), Etcdctl(member)
+            until("the flush", lambda m=member, to=backup, at=base: copy_revision(m, to) == at)
+            assert run(NOBODY, "user", "add", ROOT)
+            assert all(run.each(NOBODY, "role add root", "user grant-role root root", "auth enable"))
+            assert all(run.each(ROOT, "put new x", "lease grant 3600", "lease grant 3600"))
+            cluster.kill()
+            (member.data / "member/snap/db").write_bytes(backup.read_bytes())
+            assert check_login(member, None) == (True, ["auth-enabled"])
+            assert check_login(member, EtcdAuth(password_env="PASSWORD")) == (True, [])
+            assert check_login(member, EtcdAuth(user="nobody", password_env="PASSWORD")) == (True, ["auth-refused"])
+
+            member.directory = stop_and_stage(member, bump.Force(str(backup), True, True, False)).name
+            member.start([member])
+            until("the bumped member", lambda run=run: bool(run(ROOT, "get", "new")))
+            revision, keys = parse_keys(run(ROOT, "get", "", "--prefix", "-w", "json"))
+            assert (revision, set(keys)) == (base + 1 + BUMP, {b"old", b"new"})
+            assert not run(NOBODY, "get", "new")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("was_enabled", [False, True], ids=["auth enable has failed", "auth disable"])
+def test_no_login_is_needed_after_the_wal(etcds: list[Etcd], tmp_path: Path, was_enabled: bool) -> None:
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1) as cluster:
+            [member], backup = cluster.members, cluster.folder / "db"
+            run = Etcdctl(member)
+            if was_enabled:
+                assert run(NOBODY, "user", "add", ROOT)
+                assert all(run.each(NOBODY, "role add root", "user grant-role root root", "auth enable"))
+            assert run(ROOT if was_enabled else NOBODY, "put", "old", "x")
+            until("the flush", lambda m=member, to=backup: copy_revision(m, to) == 2)
+            assert bool(run(ROOT, "auth", "disable") if was_enabled else run(NOBODY, "auth", "enable")) == was_enabled
+            put(member, {b"new": b"x"})
+            member.wait_for_wal()
+            cluster.kill()
+            (member.data / "member/snap/db").write_bytes(backup.read_bytes())
+            assert check_login(member, None) == (False, [])
+
+
+def check_login(member: Member, auth: EtcdAuth | None) -> tuple[bool, list[str]]:
+    """Return whether the login check finds authentication enabled in a stopped member's data, and its problems."""
+    host, facts = tail_host.LocalHost(member.etcd), tail_host.facts_of(member.data)
+    host.etcd_login = SimpleNamespace(password=auth and b"a pass:word")
+    machine = replace(facts.machine, etcd_version=member.etcd.version)
+    facts = replace(facts, machine=machine, data=tail_host.read(host, facts))
+    diagnosis = Diagnosis(Verdict.LOST, (), survivor=facts.name, members=(facts.name,))
+    is_enabled, problems = LoginCheck(auth, {facts.name: host}, {facts.name: facts}, diagnosis).run()
+    return is_enabled, [problem.code for problem in problems]
 
 
 def copy_revision(member: Member, to: Path) -> int:

@@ -45,8 +45,8 @@ class Force:
 
     backup: str
     """The database in the survivor's backup."""
-    report: str
-    """The file that receives the `ForcedCopy`."""
+    needs_login: bool
+    """Whether authentication is enabled once the WAL is applied."""
     has_unapplied_writes: bool
     hashes: bool
     """Whether the copy will be compared with the backup by hashes."""
@@ -72,6 +72,8 @@ class StageBump(Change):
     """Extra seconds for the sandbox to load the database."""
     force: Force | None = None
     """None if the data has been forced already."""
+    report: str = ""
+    """The file that receives the `ForcedCopy`. An earlier one describes another copy, so it is removed even without `force`."""
 
     def describe(self) -> str:
         force = f"run a sandbox etcd with {_FORCE} on the copy; " if self.force else ""
@@ -88,7 +90,8 @@ class StageBump(Change):
         """Return the first part of the change, which makes the copy."""
         return f"""{IS_RUNNING}{sandbox.STOP}
 ! etcd_lives || {{ echo "etcd is running, so its data was not copied" >&2; return 1; }}
-scratch={quote(self.scratch)}
+scratch={quote(self.scratch)} report={quote(self.report)}
+[ ! -e "$report" ] || {{ rm -f "$report" && sync "${{report%/*}}"; }} || return 1
 clean && rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
 mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || return 1
 {sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part")}"""
@@ -117,7 +120,7 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
             _require_flushed(db),
             _write_marks(marks, revision),
             self._in_sandbox(db, _verify(revision), f"{_TAKE_SNAPSHOT} {flags}"),
-            _save_report(force, base, db.revision, revision) if force else "",
+            _save_report(self.report, force, base, db.revision, revision) if force else "",
             finish_staging(self.user),
         ]
         self._run(shell, "write the new revision into the copy, and try it in a sandbox", "\n".join(parts))
@@ -155,7 +158,8 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
 
     def _in_sandbox(self, db: Db, query: str, flags: str = "") -> str:
         """Return shell code that runs etcd on the copy until a query has succeeded. The default quota must not apply."""
-        tls_if = '[ -z "$etcd_login" ]' if db.auth_enabled else "false"
+        needs_login = db.auth_enabled or (self.force is not None and self.force.needs_login)
+        tls_if = '[ -z "$etcd_login" ]' if needs_login else "false"
         return f"""{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
 ask() {{{sandbox.CONNECT}
 read_revision || return 1
@@ -201,9 +205,9 @@ def _require_flushed(db: Db) -> str:
   echo "The sandbox served revision $served, but saved only revision {db.revision}." >&2; return 1; }}"""
 
 
-def _save_report(force: Force, base: int, saved: int, bumped: int) -> str:
+def _save_report(path: str, force: Force, base: int, saved: int, bumped: int) -> str:
     lines = " ".join(map(quote, (f"backup {force.backup}", f"base {base}", f"saved {saved}", f"bumped {bumped}")))
-    return rf"""report={quote(force.report)}
+    return rf"""report={quote(path)}
 printf '%s\n' {lines} >> "$part/report" && install -m 0600 "$part/report" "$report" &&
   sync "$report" "${{report%/*}}" || return 1"""
 

@@ -6,9 +6,7 @@ import shlex
 
 from requorum.changes import Change
 from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.comparisons.hashes import (
-    SMALL_BYTES,
-)
+from requorum.engine.comparisons.hashes import SMALL_BYTES
 from requorum.engine.comparisons.survivor import compare_with_database, forced_copy_path
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.survey.member_data import predict_keys
@@ -41,16 +39,20 @@ class BumpCheck:
         self.old_data = f"{self._facts.conf.data_dir}/{aside_directory(aside_id(cluster.recovery))}"
         """The directory to which the data from before the bump is moved."""
 
+    def stage_copy(self, force: Force | None = None) -> list[Change]:
+        """Return the changes that bump a copy of the stopped survivor's data."""
+        return stage(self._facts, self._cluster.recovery, self.record, force, forced_copy_path(self._cluster))
+
     def stage_forced_copy(self) -> list[Change]:
         """Return the changes that force and bump a copy of the stopped survivor's data."""
         cluster, facts = self._cluster, self._facts
         force = Force(
             str(cluster.backup.database(facts)),
-            forced_copy_path(cluster),
+            needs_login=cluster.run.auth_enabled,
             has_unapplied_writes=cluster.survivor.data.unapplied_writes != 0,
             hashes=facts.supports_hash and database_bytes(facts) > SMALL_BYTES,
         )
-        return stage(facts, cluster.recovery, self.record, force)
+        return self.stage_copy(force)
 
     def check_nothing_lost(self) -> list[Problem]:
         """Return a problem if the stopped survivor has anything that the bump would lose, or apply at another revision."""

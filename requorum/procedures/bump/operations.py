@@ -18,7 +18,9 @@ _SANDBOX = "/var/lib/requorum/bump-sandbox"
 """It contains etcd's log and no data, which stays in the staging directory."""
 
 
-def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore, force: Force | None = None) -> list[Change]:
+def stage(
+    facts: HostFacts, recovery: str, bump: DatabaseBump | Restore, force: Force | None = None, report: str = ""
+) -> list[Change]:
     """Put a bumped copy of the stopped member's data into the staging directory. The member's data is only read."""
     if isinstance(bump, Restore):
         return _stage_restore(facts, recovery, bump)
@@ -36,6 +38,7 @@ def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore, force: 
             user=facts.advisor.owner(facts),
             loading=seconds_to_load(facts),
             force=force,
+            report=report,
         )
     ]
 
