@@ -1,4 +1,4 @@
-"""Hosts that could form a second cluster: removed members with their old data, and hosts that lost their data."""
+"""What is left of the old cluster: removed members with their old data, hosts that lost their data, and learners."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from requorum.api import (
     Host,
     Problem,
     Role,
+    Roles,
+    Verdict,
     action,
     check_unreachable_stopped,
     compare_stale_member,
@@ -18,11 +20,19 @@ from requorum.api import (
     precondition,
     require,
     returned_stale_members,
+    role,
     step,
     stop_manually_advice,
     wait_for,
     wait_until,
 )
+
+
+@role
+def resumed_survivor(roles: Roles) -> set[str]:
+    """Select the survivor if an earlier run has forced it, and this run has to start it as a cluster of one."""
+    found = roles.diagnosis
+    return {found.survivor} if found.verdict is Verdict.UNFINISHED and found.down and not found.to_start else set()
 
 
 @step(11, "Fence the removed member", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
@@ -53,6 +63,19 @@ def test_fence_emptied(host: Host, cluster: Cluster) -> None:
     with postcondition("the fence is on disk, so it outlasts a reboot"):
         fence = host.file(host.facts.unit.runtime.fence)
         assert fence.is_file, f"{fence.path} is missing."
+
+
+@step(44.2, "Remove any learners after an interruption", on=resumed_survivor, when=FROM_SURVIVOR)
+def test_remove_learners_after_resume(host: Host) -> None:
+    """An interrupted run has left the forced survivor stopped, so its member list was unknown until step 44 started it.
+
+    Every other host joins as a new member, and no learner can be added while another exists.
+    """
+    with action("remove every learner") as executor:
+        facts = host.etcd.read_facts("api")
+        executor.apply(operations.membership.remove(facts, [one for one in facts.members if one.is_learner]))
+    with postcondition("the survivor is the only member"):
+        assert host.etcd.member_names() == [host.facts.conf.name]
 
 
 @step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=FROM_SURVIVOR, parallel=True)

@@ -414,6 +414,10 @@ def started(facts: HostFacts) -> HostFacts:
         force_file=False,
         fence_file=False,
     )
+    if facts.api.members is None and facts.data is None and facts.needs_verification:  # Its data has just been swapped.
+        me = Member(0, facts.conf.name, facts.conf.peer_urls, facts.conf.client_urls, False)
+        status = Status(0, 0, facts.machine.etcd_version, 0, 1, 1, 1, 0, False)
+        facts = replace(facts, api=Api(MemberList(0, (me,)), status, linear=True, error=""))
     return replace(
         facts,
         unit=running,

@@ -25,6 +25,7 @@ from requorum.inventory import Inventory
 from requorum.plugin.output import confirm
 from requorum.procedures.bump.rules import add_forced_bump
 from requorum.procedures.restore.preflight import _highest_revision
+from runbook.test_stale_members import resumed_survivor
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -226,6 +227,11 @@ def test_interrupted_swap_is_finished(tmp_path: Path, marker: Marker, stage: str
     assert (run.hosts(Role.BUMPED), run.marker.any_bump) == ((), marker.any_bump)
     changes = [type(change).__name__ for change in operations.bump.settle(survivor)]
     assert changes[changes.index("StopEtcd") + 1 :] == [*["MoveAside"] * moves, "InstallRestored", "RemoveStaging"]
+    assert run.hosts(resumed_survivor) == names(0)
+    planned = survivor
+    for change in (*operations.bump.settle(survivor), *operations.bump.start(survivor)):
+        planned = change.after(planned)
+    assert [member.peer_urls for member in planned.members] == [survivor.conf.peer_urls], "--plan needs the list"
 
     continued = diagnose(inventory(), survey(survivor, healthy(1, members(1), leader=1), emptied(2)))
     assert not (continued.acts and continued.survivor == name(0))
