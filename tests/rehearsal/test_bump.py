@@ -5,15 +5,17 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import product
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, LabError, masters, wait, writer
+from lab import Lab, LabError, masters, pki, wait, writer
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal import test_hazards_users as users
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.hazards import edited
+from tests.rehearsal.hazards import edited, refused
+from tests.rehearsal.hazards import put as put_file
 from tests.rehearsal.released_runs import Release
 from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, put
 from tests.rehearsal.runbook_runs import (
@@ -26,8 +28,9 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.test_hazards_survivor import keep_learner_in_raft_snapshot
 from tests.rehearsal.test_masters import assert_masters_serve, create_config_map
-from tests.releases import SECOND, THIRD
+from tests.releases import FOURTH, SECOND, THIRD
 
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
 POD = b"/registry/pods/default/web"
@@ -179,11 +182,53 @@ def test_cluster_that_was_forced_without_a_bump_is_bumped_later(labs: Labs, tmp_
         assert killed.returncode == -9, killed.stdout
     wait.until(lambda: lab.healthy(SURVIVOR), "the survivor serves", 30)
     assert put(lab, lab.host(SURVIVOR), b"/between-attempts", b"acknowledged") < MARGIN
+    # The next comparison follows the bump. It must not rely on the report of the first copy, which was discarded.
+    killed = sabotaged(lab, {"change": "InstallRestored", "how": "after"}, inventory=on)
+    assert killed.returncode == -9, killed.stdout
 
     assert_recovered(run(lab, inventory=on), "unfinished", "3 of 3 members")
     assert writer.read_all(lab, LOST[0])[b"/between-attempts"].value == b"acknowledged"
     assert COMPACTED in watch(lab, LOST[0], seen)
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("where", ["MoveAside .*before-bump", "RemoveStaging"])
+def test_one_rerun_removes_a_learner_that_the_forced_copy_has_kept(labs: Labs, tmp_path: Path, where: str) -> None:
+    """The fourth release is killed during the swap or right after it, so the next run finds etcd stopped."""
+    lab = labs(release="trixie")
+    writes = keep_learner_in_raft_snapshot(lab)
+    lab.break_hosts(LOST, "destroyed")
+    on = edited(lab, tmp_path / "true.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
+    Release(FOURTH, tmp_path).kill(lab, after=where, inventory=on)
+    assert_outcome(run(lab, "--plan", inventory=on), exit=0, outcome="plan", verdict="unfinished")
+    done = run(lab, inventory=on)
+    assert_recovered(done, "unfinished", "3 of 3 members")
+    assert "etcdctl member remove" in done.journal.read_text(encoding="utf-8"), "no learner was left"
+    assert "not fully compared" not in done.flat
+    assert_cluster_complete(lab, writes)
+    assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
+
+
+@pytest.mark.full
+def test_authentication_that_only_the_wal_enables(labs: Labs, tmp_path: Path) -> None:
+    """The survivor gets its earlier database back, as if it had crashed before it applied `auth enable`."""
+    lab = labs(release="trixie")
+    database = f"{lab.record.spec.data_dir}/member/snap/db"
+    lab.run(SURVIVOR, f"pkill -STOP -x etcd && cp {database} /root/db; pkill -CONT -x etcd")
+    users.enable_auth(lab)
+    lab.etcdctl(SURVIVOR, "put alone/committed x")
+    lab.run(SURVIVOR, f"systemctl stop etcd && cp /root/db {database}")
+    lab.break_hosts(LOST, "destroyed")
+    refused(lab, "lost", ["etcd authentication is enabled", "is not a user with the role root"])
+
+    pki.make_certificate(lab.secrets / "ca", tmp_path / "admin", 9001, "root", "", "clientAuth")
+    for host, name in product(lab.hosts, ("admin.crt", "admin.key")):
+        put_file(lab, host.short, f"/etc/etcd/{name}", (tmp_path / name).read_text(encoding="ascii"), mode="0600")
+    settings = f"\netcd:\n  bump_revision: true\n  auth: {users.BY_CERTIFICATE}\n"
+    done = run(lab, inventory=edited(lab, tmp_path / "true.yaml", ("\netcd:\n", settings)))
+    users.assert_recovered(lab, done, "lost", alone=("alone/committed",))
+    assert done.summary["revision_bump"] == MARGIN
 
 
 @pytest.mark.full

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, wait, writer
+from lab.writer import Write
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.wal.log import ENTRY
 from tests.rehearsal.hazards import (
@@ -233,6 +234,16 @@ def _add_learner(lab: Lab) -> None:
     wait.until(has_caught_up, "the learner has caught up", 30)
 
 
+def keep_learner_in_raft_snapshot(lab: Lab) -> list[Write]:
+    """Make etcd-2 a learner that outlasts a forced start, which removes only those that were added in the WAL."""
+    writes = healthy_with_writes(lab)
+    for host in lab.hosts:
+        lab.run(host, "echo ETCD_SNAPSHOT_COUNT=50 >> /etc/etcd/etcd.conf; systemctl restart etcd")
+        lab.wait_healthy()
+    _add_learner(lab)
+    return writes + written(lab, 100, ["etcd-0", "etcd-1"])
+
+
 @full
 def test_learner_is_salvaged_instead_of_forced(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
@@ -245,16 +256,8 @@ def test_learner_is_salvaged_instead_of_forced(lab3: Lab) -> None:
 
 @full
 def test_learner_that_outlasts_the_forced_start_is_replaced(lab3: Lab) -> None:
-    """No other learner can be added while it is listed, so it is removed and rejoins.
-
-    A forced start removes the learners that were added in the WAL, but keeps those in the Raft snapshot.
-    """
-    writes = healthy_with_writes(lab3)
-    for host in lab3.hosts:
-        lab3.run(host, "echo ETCD_SNAPSHOT_COUNT=50 >> /etc/etcd/etcd.conf; systemctl restart etcd")
-        lab3.wait_healthy()
-    _add_learner(lab3)
-    writes += written(lab3, 100, ["etcd-0", "etcd-1"])
+    """No other learner can be added while it is listed, so it is removed and rejoins."""
+    writes = keep_learner_in_raft_snapshot(lab3)
     empty(lab3, ["etcd-1"])
     done = run(lab3)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
