@@ -176,8 +176,10 @@ def test_cluster_that_was_forced_without_a_bump_is_bumped_later(labs: Labs, tmp_
         edited(lab, tmp_path / f"{value}.yaml", ("\netcd:\n", f"\netcd:\n  bump_revision: {value}\n"))
         for value in ("false", "true")
     )
+    before_swap = {"point": f"test_force_new_cluster[{lab.host(SURVIVOR).name}] change 1", "how": "before"}
+    assert sabotaged(lab, before_swap, inventory=on).returncode == -9
     # The old data serves again before the next attempt, so what was staged lacks the write below.
-    for change, inventory in (("StageBump", on), ("StartEtcd", off), ("StageBump", on), ("StartEtcd", on)):
+    for change, inventory in (("StartEtcd", off), ("StageBump", on), ("StartEtcd", on)):
         killed = sabotaged(lab, {"change": change, "how": "after"}, inventory=inventory)
         assert killed.returncode == -9, killed.stdout
     wait.until(lambda: lab.healthy(SURVIVOR), "the survivor serves", 30)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.comparisons import survivor
 from requorum.engine.comparisons.hashes import DatabaseFile, has_hashes_of_copy
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
 from requorum.engine.survey.authentication import LoginCheck
@@ -19,12 +21,14 @@ from requorum.etcd.storage.expected_state import parse_keys
 from requorum.facts.bump import parse_forced_copy
 from requorum.facts.marker import DatabaseBump
 from requorum.inventory import EtcdAuth
+from requorum.operations.backup import BackupPaths
 from requorum.procedures.bump import changes as bump
 from tests.tail import tail_host
 from tests.tail.members import BUMP, KEYS, FakeRemote, ctl, everything, put
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_copy_comparison import facts_of
 from tests.tail.test_permissions import NOBODY, ROOT, Etcdctl
+from tests.unit.builders import inventory
 
 
 class FakeHost(FakeRemote):
@@ -130,14 +134,36 @@ def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) 
                 assert len(joiner.client(30).call("cluster/member/list")["members"]) == 2
 
 
-def test_report_of_a_discarded_copy_does_not_outlast_the_next_bump(etcds: list[Etcd], tmp_path: Path) -> None:
-    """The survivor's revision then passes the one in that report, although it does not run on that copy."""
+def test_report_of_a_discarded_copy_causes_no_differences(etcds: list[Etcd], tmp_path: Path, monkeypatch) -> None:
+    """After a later bump, the survivor's revision is above the one in that report, although it does not run on that copy."""
     with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
-        [member], report = cluster.members, tmp_path / "report"
-        stop_and_stage(member, bump.Force(str(member.data / "member/snap/db"), False, False, False))
+        [member], backup, report = cluster.members, tmp_path / "etcd-data-r1/member/snap/db", tmp_path / "report"
+        backup.parent.mkdir(parents=True)
+        base = put(member, {b"old": b"x"})
+        until("the flush", lambda: copy_revision(member, backup) == base)
+        stop_and_stage(member, bump.Force(str(backup), False, False, False))
         assert parse_forced_copy(report.read_text())
-        stop_and_stage(member)
-        assert not report.exists()
+
+        member.start([member])
+        until("the old data", member.serves)
+        revision = put(member, {b"between the copies": b"x"}) + BUMP
+        member.directory = stop_and_stage(member).name
+        member.start([member])
+        until("the bumped member", member.serves)
+
+        facts = facts_of(member)
+        resumed = SimpleNamespace(
+            survivor=SimpleNamespace(name=facts.name, surveyed=facts, status=SimpleNamespace(revision=revision)),
+            run=SimpleNamespace(inventory=inventory(), remotes={facts.name: FakeHost(member)}),
+            backup=BackupPaths(PurePosixPath(tmp_path), "r1", None),
+            diagnosis=Diagnosis(Verdict.UNFINISHED, ()),
+            marker=SimpleNamespace(database_bump=DatabaseBump(0, 0, BUMP)),
+        )
+        monkeypatch.setattr(survivor, "forced_copy_path", lambda _: str(report))
+        monkeypatch.setattr(survivor, "fetched_store", lambda _, path: nullcontext(SnapshotStore(backup.read_bytes())))
+        problems, note = survivor.compare_with_backup(resumed)
+        assert problems == []
+        assert f"revision {base} has been compacted" in note
 
 
 @pytest.mark.full
