@@ -24,6 +24,7 @@ from requorum.api import (
     probe_needs_all_members,
     step,
     unhealthy_peers,
+    wait_for,
     wait_for_members,
     wait_until,
     wait_until_healthy,
@@ -34,7 +35,7 @@ from requorum.api import (
 def test_remove_survivor_probe(host: Host, cluster: Cluster) -> None:
     """Without quorum the probe kills etcd about once a minute, even during the backup. Step 59 restores it."""
     with precondition("every reachable host without data is fenced", after=22):
-        assert not set(cluster.unfenced()) & set(cluster.run.hosts(Role.EMPTIED))
+        wait_for_emptied_hosts(cluster)
     with action("stop etcd, remove the probe from its manifest, and start it again") as executor:
         executor.apply(operations.etcd.stop(host.facts))
         executor.apply(liveness_probe.remove_probe(host.facts))
@@ -50,7 +51,7 @@ def test_remove_survivor_probe(host: Host, cluster: Cluster) -> None:
 def test_stop_failing_survivor(host: Host, cluster: Cluster) -> None:
     """kubeadm's startup probe kills an etcd that has found no quorum after four minutes, even during the backup."""
     with precondition("every reachable host without data is fenced", after=22):
-        assert not set(cluster.unfenced()) & set(cluster.run.hosts(Role.EMPTIED))
+        wait_for_emptied_hosts(cluster)
     with action("stop etcd, which is not needed before the forced start") as executor:
         executor.apply(operations.etcd.stop(host.facts))
     with postcondition("etcd is stopped, and its manifest is moved out"):
@@ -121,3 +122,9 @@ def test_check_manifest_list(host: Host, cluster: Cluster) -> None:
     with postcondition("any setting that would harm a start without data is reported"):
         tasks = initial_cluster_tasks(host.etcd.read_facts("conf"), cluster.survivor.members.members)
         note_each(tasks, topic="manual-task")
+
+
+def wait_for_emptied_hosts(cluster: Cluster) -> None:
+    """Wait until the hosts without data are fenced. A start that a kubelet began before the fence may bring etcd back once."""
+    emptied = cluster.run.hosts(Role.EMPTIED)
+    wait_for(lambda: [name for name in cluster.unfenced() if name in emptied], [], timeout=30)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from lab.spec import ON_MASTERS
 from lab.writer import Write
 from requorum.platforms.openshift.fixture import NO_OC
 from tests.rehearsal.hazards import edited, put_other_etcd
+from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
 from tests.rehearsal.runbook_runs import (
     Done,
@@ -28,7 +30,7 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.systems_results import RELEASES, TOPOLOGIES, etcd_of
 from tests.rehearsal.test_masters import assert_masters_serve
-from tests.rehearsal.test_static_pods import set_times
+from tests.rehearsal.test_static_pods import is_etcd_running, set_times
 
 Labs = Callable[..., Lab]
 
@@ -53,6 +55,14 @@ With a bump, a static pod's two changes install the forced copy instead.
 MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
 AS_JSON = "import json, sys, yaml; print(json.dumps(yaml.safe_load(sys.stdin)))"
 TO_FLOW_STYLE = f"text=$(python3 -c '{AS_JSON}' < {MANIFEST}) && echo \"$text\" > {MANIFEST}"
+SLOW_START = """#!/bin/bash
+if [[ $* == *k8s_etcd_* ]]; then
+  touch /run/start-begun
+  until [ -e /run/start-allowed ]; do sleep 0.1; done
+fi
+exec /usr/bin/systemd-run "$@"
+"""
+"""A `systemd-run` that holds up the fake node service in the middle of starting etcd's container."""
 full = pytest.mark.full
 each_runtime = pytest.mark.parametrize("runtime", RUNTIMES)
 
@@ -237,6 +247,35 @@ def test_abort_before_the_forced_start(labs: Labs, tmp_path: Path, runtime: str)
     again = run(lab)
     assert_recovered(lab, again, writes, before)
     assert again.summary["verdict"] == "lost"
+
+
+@full
+def test_pod_that_starts_long_after_its_fence_does_not_stop_the_run(labs: Labs, tmp_path: Path) -> None:
+    """The node service began the start before step 22 and finishes it at step 23, as it may on an overloaded host."""
+    lab = given(labs, "static-pod")
+    before = files(lab)
+    writes = broken(lab, lost_hosts(lab), "destroyed")
+    emptied, survivor = [lab.host(one) for one in lost_hosts(lab)], lab.host(survivor_of(lab))
+
+    def on_emptied(command: str) -> None:
+        in_parallel(lambda host: lab.run(host, command), emptied)
+
+    for host in emptied:
+        lab.run(host, "install /dev/stdin /usr/local/bin/systemd-run", stdin=SLOW_START)
+    set_times(lab, *emptied, backoff_first=1, backoff_most=1)
+    on_emptied("until [ -e /run/start-begun ]; do sleep 0.1; done")
+
+    def finish_the_starts() -> None:  # etcd waits for the lock on its database, so the run is sure to see it
+        database = f"{lab.record.spec.data_dir_of(emptied[0])}/member/snap/db"
+        on_emptied(f"systemd-run --unit=holder flock {database} sh -c 'touch /run/start-allowed; sleep infinity'")
+        wait.until(lambda: all(is_etcd_running(lab, host) for host in emptied), "etcd is back", 60)
+
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        point = f"test_remove_survivor_probe[{survivor.name}] read 1"
+        running = pool.submit(run_with_pause, lab, point, finish_the_starts, tmp_path)
+        wait.until(lambda: running.done() or (tmp_path / "ended").exists(), "step 23 has seen etcd", 300)
+        on_emptied("systemctl stop holder || true")
+    assert_recovered(lab, running.result(), writes, before)
 
 
 @full

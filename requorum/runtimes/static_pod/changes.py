@@ -111,12 +111,12 @@ class ParkManifest(Change):
 
     def act(self) -> str:
         return f"""{_MOVE}{CLOSE_STALLED}
-may_start=
+may_start=yes  # the node service finishes a start that it has begun, even without the manifest
 if etcd_lives; then
 {_require_node_service(self.node)}
-elif [ -f {MANIFEST} ] && systemctl is-active -q {self.node}; then
-  may_start=yes  # the node service finishes a start that it has begun, even without the manifest
+  [ ! -d "${{etcd_wal_dir:-/}}" ] || may_start=  # without a WAL, this process may be part of a crash loop
 fi
+[ -n "$may_start" ] && [ -f {MANIFEST} ] && systemctl is-active -q {self.node} || may_start=
 move_manifest {quote(self.to)} || return 1
 {_SIGNAL_LATE}
 seen=$SECONDS

@@ -129,11 +129,16 @@ kill() {{
     assert host.there(MANIFEST, PARKED, "lives") == [False, True, False]
 
 
-def test_a_container_that_was_already_starting_is_stopped(host: Rooted) -> None:
+@pytest.mark.parametrize("is_running", [False, True], ids=["between two processes", "its process is about to exit"])
+def test_a_container_that_was_already_starting_is_stopped(host: Rooted, is_running: bool) -> None:
     """The pod is in a crash loop, and its next process appears only after the manifest is gone."""
     host.put(MANIFEST, "pod")
     host.put("starting")
-    fakes = f"""sleep() {{ [ ! -e {host.root}/starting ] || mv {host.root}/starting {host.root}/lives; command sleep; }}
+    if is_running:
+        host.put("lives")
+    fakes = f"""etcd_wal_dir={host.root}/no-wal
+sync() {{ rm -f {host.root}/lives; }}  # etcd exits while the manifest is moved
+sleep() {{ [ ! -e {host.root}/starting ] || mv {host.root}/starting {host.root}/lives; command sleep; }}
 xargs() {{ echo /proc/4242/cgroup; }}
 kill() {{ rm {host.root}/lives; }}
 """
