@@ -11,6 +11,7 @@ from pathlib import Path
 
 from lab import cgroups, docker, inotify, kubernetes_programs, mounts, network, wait
 from lab.errors import LabError
+from lab.parallel import in_parallel
 from lab.shell import CLEAN_ENVIRONMENT, Completed, run
 from lab.spec import WITH_ENGINE, Host
 from lab.state import Record
@@ -167,8 +168,7 @@ def cut_power(record: Record, hosts: tuple[Host, ...]) -> None:
     empty, so etcd is gone, and no interface has their addresses.
     """
     on = [host for host in hosts if is_on(record, host)]
-    for host in hosts:
-        network.unplug(record, host)
+    in_parallel(lambda host: network.unplug(record, host), hosts)
     for host in hosts:
         cgroups.kill(power_group(record, host))
         cgroups.kill(group(record, host))
