@@ -30,8 +30,7 @@ import pytest
 from lab import Lab
 from lab.state import locked, write_atomically
 from tests.rehearsal.runbook_runs import PROJECT, SEED
-from tests.rehearsal.sabotage import FAULTS, FULL, KILLS, Point
-from tests.rehearsal.sabotage import recorded as points
+from tests.rehearsal.sabotage import FAULTS, FULL, KILLS, Point, points_in_matrix
 
 FILE = os.environ.get("REQUORUM_MATRIX", "")
 TABLE = PROJECT / "reports/kill-matrix.md"
@@ -62,7 +61,11 @@ def results() -> dict[str, Result]:
 
 def name_of(point: Point, how: str) -> str:
     """Return the name of a round."""
-    return f"{how}: {point}".replace(".example.com", "")
+    return f"{how}{', with a bump' if point.bumps else ''}: {point}".replace(".example.com", "")
+
+
+def _row_of(point: Point) -> str:
+    return point.step.partition("[")[0] + (", with a bump" if point.bumps else "")
 
 
 @contextmanager
@@ -83,7 +86,7 @@ def recorded(lab: Lab, point: Point, how: str) -> Iterator[list[str]]:
 def _record(lab: Lab, point: Point, how: str, seconds: float, message: str, timing: str) -> None:
     if not FILE:
         return
-    step, column = point.step.partition("[")[0], "read" if point.kind == "read" else how
+    step, column = _row_of(point), "read" if point.kind == "read" else how
     why = message.partition("\n")[0]
     result = {"round": name_of(point, how), "step": step, "how": column, "why": why, "seconds": round(seconds, 1)}
     result["came"] = timing
@@ -123,10 +126,16 @@ def _versions(lab: Lab) -> str:
 
 def write_table(planned: Iterable[tuple[Point, str]]) -> None:
     """Write reports/kill-matrix.md from the results so far."""
-    names, found = [name_of(point, how) for point, how in planned], results()
-    done = [found[name] for name in names if name in found]
-    if not FILE or not done:
+    if not FILE:
         return
+    names = [name_of(point, how) for point, how in planned]
+    with locked(Path(f"{FILE}.lock"), "the results"):  # so that no worker replaces a newer table with an older one
+        found = results()
+        if done := [found[name] for name in names if name in found]:
+            write_atomically(TABLE, _table(names, done))
+
+
+def _table(names: list[str], done: list[Result]) -> str:
     failed = [one for one in done if one["why"]]
     times = [one["seconds"] for one in done]
     lines = [
@@ -152,8 +161,7 @@ def write_table(planned: Iterable[tuple[Point, str]]) -> None:
         "",
         *not_reached(),
     ]
-    with locked(Path(f"{FILE}.lock"), "the results"):
-        write_atomically(TABLE, "\n".join(lines) + "\n")
+    return "\n".join(lines) + "\n"
 
 
 _LEGEND = """\
@@ -174,13 +182,16 @@ and Requorum has left nothing behind on any host.
 - **reports-full**: the same for the disk of the run's directory, at the first change of each step on a host and in the
   steps that fetch a file.
 
+In the rows *with a bump*, the data has a key of Kubernetes. They cover only the commands that differ for that reason. Every
+member's revision must then contain exactly one bump, and the last revision before it must count as compacted.
+
 Only one host has data here, so no other can become the survivor. `tests/rehearsal/test_kill_matrix_of_five.py` has twelve
 rounds in which two hosts have data, and the one that is behind is running.""".splitlines()
 
 
 def not_reached() -> Iterator[str]:
     """Yield the report's lines on steps that apply changes but are not in the matrix, and on the tests that cover them."""
-    reached = {point.step.partition("[")[0] for point in points() if point.kind == "change"}
+    reached = {point.step.partition("[")[0] for point in points_in_matrix() if point.kind == "change"}
     tests = {path.name: path.read_text(encoding="utf-8") for path in sorted(Path(__file__).parent.glob("test_*.py"))}
     elsewhere, nowhere = list[str](), list[str]()
     for number, name in _acting_steps():
@@ -218,7 +229,7 @@ inventory, certificates, static pods, a cluster with quorum, or `--abort`, altho
 
 
 def _rows(done: list[Result]) -> Iterator[str]:
-    steps: dict[str, list[Result]] = {point.step.partition("[")[0]: [] for point in points()}
+    steps: dict[str, list[Result]] = {_row_of(point): [] for point in points_in_matrix()}
     for one in done:
         steps[one["step"]].append(one)
     steps["**all**"] = done

@@ -6,17 +6,21 @@ undisturbed run: the same survivor, every acknowledged write, and no leftovers.
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lab import Lab, disks, saved, wait
+import pytest
+
+from lab import Lab, LabError, disks, saved, wait
 from lab.writer import Write
+from requorum.etcd.bump import MARGIN
 from requorum.plugin.output.layout import flatten
 from tests.rehearsal.runbook_runs import (
     PROJECT,
@@ -28,13 +32,24 @@ from tests.rehearsal.runbook_runs import (
     command,
     environment,
     for_saboteur,
+    keep,
     left_behind,
     run,
+    state,
+    written,
 )
 
 LOST = ("etcd-1", "etcd-2")
 POINTS = Path(__file__).with_name("points.txt")
-"""The points of an undisturbed recovery, one per line: step ID, `read` or `change`, ordinal, and target host."""
+"""The points of an undisturbed recovery, one per line: step ID, `read` or `change`, ordinal, host, and class of change."""
+BUMP_POINTS = Path(__file__).with_name("points-with-bump.txt")
+"""The same for a recovery that bumps the revision."""
+_DIFFERS_WITH_BUMP = re.compile(r"test_force_new_cluster|test_compare_with_backup|test_join.* StartEtcd")
+"""The points that look the same in both files, but differ with a bump.
+
+The two steps use the result of step 41.7. A new member starts from a Raft snapshot instead of replaying the WAL.
+"""
+_POD = b"/registry/pods/default/web"
 
 KILLS = ("before", "after", "elsewhere")
 """The ways to kill the run with SIGKILL.
@@ -69,6 +84,10 @@ class Point:
     kind: str
     ordinal: int
     host: str
+    change: str = ""
+    """The class of the change; empty for a read."""
+    bumps: bool = False
+    """Whether the run bumps the revision."""
 
     def __str__(self) -> str:
         return f"{self.step} {self.kind} {self.ordinal}"
@@ -79,15 +98,23 @@ class Point:
         return self.step != "end" and (self.kind == "change" or self.ordinal == 1)
 
 
-def recorded() -> list[Point]:
-    """Return the points in points.txt."""
-    return parse(POINTS.read_text(encoding="utf-8"))
+def recorded(*, bumps: bool = False) -> list[Point]:
+    """Return the recorded points of an undisturbed recovery, without or with a bump."""
+    text = (BUMP_POINTS if bumps else POINTS).read_text(encoding="utf-8")
+    return [replace(point, bumps=bumps) for point in parse(text)]
 
 
 def parse(text: str) -> list[Point]:
     """Parse the points that the saboteur records."""
     rows = (line.split() for line in text.splitlines())
-    return [Point(step, kind, int(ordinal), host) for step, kind, ordinal, host in rows]
+    return [Point(step, kind, int(ordinal), host, "".join(change)) for step, kind, ordinal, host, *change in rows]
+
+
+def points_in_matrix() -> list[Point]:
+    """Return the points of a recovery without a bump, and then those that differ with a bump."""
+    plain = recorded()
+    shared = {(str(one), one.change) for one in plain if not _DIFFERS_WITH_BUMP.match(f"{one} {one.change}")}
+    return [*plain, *(one for one in recorded(bumps=True) if (str(one), one.change) not in shared)]
 
 
 def rounds() -> list[tuple[Point, str]]:
@@ -96,7 +123,7 @@ def rounds() -> list[tuple[Point, str]]:
     Every change writes to the run's directory in the same way. So that disk is filled only at the first change of each
     step, and in the steps that fetch a file.
     """
-    points = recorded()
+    points = points_in_matrix()
     changes = [point for point in points if point.kind == "change"]
     local = [point for point in changes if point.ordinal == 1 or point.step.startswith(FETCHING)]
     return [
@@ -111,6 +138,29 @@ def lost(lab: Lab) -> list[Write]:
     if broken_name(LOST, "destroyed", reboot_survivor=True) not in saved.names(lab):
         lab.restore("whole")
     return broken(lab, LOST, "destroyed", reboot_survivor=True)
+
+
+def lost_for_matrix(lab: Lab, *, bumps: bool) -> list[Write]:
+    """Like `lost`, but every recovery has the same points. With `bumps`, the data also has a key of Kubernetes.
+
+    The survivor leads during the writes, so its WAL always ends with an entry that is not marked as committed. A slow
+    follower may receive the entry and its commit together, and step 41 would then have nothing to do.
+    """
+    name = "matrix-with-bump" if bumps else "matrix"
+
+    def make() -> list[Write]:
+        lab.restore("whole")
+        lab.lead("etcd-0")
+        if bumps:
+            with closing(lab.client("etcd-0")) as client:
+                client.put(_POD, b"a pod")
+        writes = written(lab)
+        lab.break_hosts(LOST, "destroyed", reboot_survivor=True)
+        return writes
+
+    if name not in saved.names(lab):  # As in `broken`, even the first test gets the restored state.
+        keep(lab, name, make())
+    return state(lab, name, make)
 
 
 def sabotaged(
@@ -135,7 +185,7 @@ def sabotaged(
     )
 
 
-def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callable[[Lab], list[Write]] = lost) -> str:
+def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callable[[Lab], list[Write]]) -> str:
     """Break the lab, sabotage a run at `point`, rerun, and assert that the result is that of an undisturbed run.
 
     Args:
@@ -163,9 +213,25 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
         _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
     _assert_rerun_succeeded(first, again, point, how)
+    assert re.search("^verdict +lost", first.stdout + again.output, re.MULTILINE), "the lab had not lost its quorum"
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
+    if point.bumps:
+        assert_bumped_once(lab, writes)
     return timing
+
+
+def assert_bumped_once(lab: Lab, writes: list[Write]) -> None:
+    """Assert that every member's revision has one bump, that the last old revision is compacted, and that no copy is staged."""
+    last = max(one.revision or 0 for one in writes)
+    for host in lab.hosts:
+        with closing(lab.client(host)) as client:
+            assert client.revision() // MARGIN == 1, f"{host.short} is at revision {client.revision()}"
+            assert client.read_all(prefix=_POD)[_POD].value == b"a pod"
+            with pytest.raises(LabError, match="required revision has been compacted"):
+                client.read_all(revision=last)
+        staged = [path.name for path in lab.data_directory(host).glob("*-bump.*")]
+        assert staged == [], f"{host.short} still has {staged}"
 
 
 def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done, point: Point, how: str) -> None:

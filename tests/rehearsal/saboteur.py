@@ -2,7 +2,8 @@
 
 A point is one command on a host: the step ID, `change` or `read`, and an ordinal. A step's changes and reads are counted
 separately. The plugin runs in the run's own process, between Requorum and the connection, so it hits a point exactly. For
-example, a change is journaled but not yet sent, or is applied but its result is not yet journaled.
+example, a change is journaled but not yet sent, or is applied but its result is not yet journaled. If a change reads a
+database, the number of commands depends on the layout of its pages, so only the first of several such reads is a point.
 
 REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": POINT, "how": HOW, "meet": DIRECTORY}. Where hosts work
 concurrently, ordinals vary. For a kill there, replace "point" with "change", a regular expression that is matched against
@@ -51,6 +52,7 @@ from requorum.remote.client import Remote
 MEET_SECONDS = 120.0
 RUNNING, FINISHED = "while the change ran", "right after the change, its result unread"
 """The possible contents of the file `cut`."""
+_READS_PAGES = "set -e -o pipefail\ndd if="
 
 _lock = threading.Lock()
 _seen: Counter[str] = Counter()
@@ -88,6 +90,8 @@ def pytest_configure(config: pytest.Config) -> None:
             apply_change(self, change)
 
     def sabotaged(self: Remote, call: Any, *sinks: Any) -> Any:
+        if _is_further_page_read(call):
+            return attempt(self, call, *sinks)
         return _sabotaged(wanted, self, lambda: attempt(self, call, *sinks))
 
     def executed(session: Any, *arguments: Any, stdout: Marked, **options: Any) -> int:
@@ -111,6 +115,13 @@ def _flag_as_change(change: Change) -> Iterator[None]:
         _changing.now = ""
 
 
+def _is_further_page_read(call: Any) -> bool:
+    """Return whether this command and the one before it both read pages of a database, as part of a change."""
+    was_reading = getattr(_changing, "reads_pages", False)
+    _changing.reads_pages = bool(getattr(_changing, "now", "")) and getattr(call, "shown", "").startswith(_READS_PAGES)
+    return was_reading and _changing.reads_pages
+
+
 def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any]) -> Any:
     change = getattr(_changing, "now", "")
     kind = "change" if change else "read"
@@ -120,7 +131,7 @@ def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any
         point = f"{step} {kind} {_seen[f'{step} {kind}']}"
     if "record" in wanted:
         with open(wanted["record"], "a", encoding="utf-8") as stream:
-            stream.write(f"{point} {remote.name}\n")
+            stream.write(f"{point} {remote.name} {change.partition(' ')[0]}".rstrip() + "\n")
     if point != wanted.get("point") and not ("change" in wanted and re.match(wanted["change"], change)):
         return proceed()
     return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, proceed)

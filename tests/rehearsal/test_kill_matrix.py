@@ -3,16 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from lab import Lab
-from lab.parallel import in_parallel
-from lab.writer import Write
 from tests.rehearsal import matrix_results
 from tests.rehearsal.runbook_runs import chance
-from tests.rehearsal.sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
+from tests.rehearsal.sabotage import (
+    DISK_MIB,
+    FULL,
+    Point,
+    assert_bumped_once,
+    lost_for_matrix,
+    one_round,
+    parse,
+    recorded,
+    rounds,
+    sabotaged,
+)
 
 ROUNDS = rounds()
 IN_CI = 1
@@ -46,13 +56,19 @@ def table() -> Iterator[None]:
     matrix_results.write_table(ROUNDS)
 
 
-def test_recorded_points_match_an_undisturbed_run(lab3: Lab, tmp_path: Path) -> None:
-    """points.txt must be up to date, so that every new change is in the matrix."""
-    lost(lab3)
-    done = sabotaged(lab3, {"record": str(tmp_path / "points")})
+@pytest.mark.parametrize("bumps", [False, True], ids=["without a bump", "with a bump"])
+def test_recorded_points_match_an_undisturbed_run(labs: Callable[..., Lab], tmp_path: Path, bumps: bool) -> None:
+    """points.txt and points-with-bump.txt must be up to date, so that every new change is in the matrix."""
+    lab, path = labs(whole=False), tmp_path / "points"
+    writes = lost_for_matrix(lab, bumps=bumps)
+    done = sabotaged(lab, {"record": str(path)})
     assert done.returncode == 0, done.stdout
-    found = parse((tmp_path / "points").read_text())
-    assert {str(p) for p in found if p.counts} == {str(p) for p in recorded()}
+    found = [point for point in parse(path.read_text()) if point.counts]
+    path.write_text("".join(f"{one} {one.host} {one.change}".rstrip() + "\n" for one in found))
+    expected = {(str(one), one.change) for one in recorded(bumps=bumps)}
+    assert {(str(one), one.change) for one in found} == expected, f"the current points are in {path}"
+    if bumps:
+        assert_bumped_once(lab, writes)
 
 
 @pytest.mark.usefixtures("table")
@@ -60,11 +76,4 @@ def test_recorded_points_match_an_undisturbed_run(lab3: Lab, tmp_path: Path) -> 
 def test_rerun_recovers_after_a_fault(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
     lab = labs(whole=False, disk_mib=DISK_MIB if how in FULL else 0)
     with matrix_results.recorded(lab, point, how) as timing:
-        timing.append(one_round(lab, point, how, tmp_path, broken_by=_without_quorum))
-
-
-def _without_quorum(lab: Lab) -> list[Write]:
-    """Call `lost` and verify that quorum is gone. If an emptied host had rejoined, the round would need no forced start."""
-    writes = lost(lab)
-    assert not any(in_parallel(lab.healthy, lab.hosts)), "the lab has not lost its quorum"
-    return writes
+        timing.append(one_round(lab, point, how, tmp_path, partial(lost_for_matrix, bumps=point.bumps)))
