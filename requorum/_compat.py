@@ -1,6 +1,6 @@
 """Keep steps that were written for an earlier release working.
 
-Nothing here takes effect until an old module path is imported. A path of the first release issues one
+Nothing here takes effect until an old name or module path is used. A path of the first release issues one
 DeprecationWarning and adds the old names to today's modules and classes. That release reported findings as strings,
 so problems are converted.
 
@@ -20,8 +20,13 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
 
+from requorum.imports import import_on_use
+
 MOVED = {"cli.startup": "requorum.imports"}
 """The modules of later releases whose names are now in another module, unchanged."""
+
+MOVED_BACKUPS = {name: f"requorum.procedures.v2.operations:{name}" for name in ("back_up_v2", "list_v2_keys")}
+"""The operations that later releases have in `operations.backup`, and where they are now."""
 
 MODULES: dict[str, dict[str, str]] = {
     "ansible": {"AnsibleGroup": "requorum.platforms.ansible.fixture.AnsibleGroup"},
@@ -370,6 +375,11 @@ def install() -> None:
     """Make the old module paths importable."""
     # First, so that a directory left over from an old checkout is not imported as a namespace package.
     sys.meta_path.insert(0, _Importer())
+
+
+def add_moved_operations(backup: ModuleType) -> None:
+    """Let the module `operations.backup` find the operations that it used to have."""
+    vars(backup)["__getattr__"] = import_on_use(backup.__name__, MOVED_BACKUPS)
 
 
 class _Importer:

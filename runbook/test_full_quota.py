@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+import requorum.api as api
 from requorum.api import (
     FROM_SURVIVOR,
     Cluster,
-    ControlPlane,
     Executor,
     FreeSpace,
     Host,
@@ -181,7 +181,7 @@ def restart_with_quota(
 ) -> None:
     """Stop etcd, edit its quota and start it, unless it has the quota. An edit of a running pod would restart it too."""
     repair, peers = RaiseQuota(cluster.run), [name for name in members if name != host.name]
-    control_plane, paused = ControlPlane(cluster.run), list[str]()
+    control_plane, paused = api.ControlPlane(cluster.run), list[str]()
     is_postponed = False
 
     def start_again(executor: Executor) -> str:

@@ -6,17 +6,15 @@ A restored member is not ready until a quorum runs. So these steps act on all ho
 
 from __future__ import annotations
 
+import requorum.api as api
 from requorum.api import (
     NOSPACE,
     RESTORE,
     Change,
     Cluster,
     EtcdMember,
-    Restoration,
     Role,
     action,
-    compare_with_snapshot,
-    distribute_snapshot,
     note,
     note_each,
     operations,
@@ -43,7 +41,7 @@ def test_try_snapshot(cluster: Cluster) -> None:
     The sandbox has no network. If anything fails, the copies are removed again.
     """
     with precondition("every host has the snapshot, and etcd starts on it"):
-        problems, notes = distribute_snapshot(cluster.run)
+        problems, notes = api.distribute_snapshot(cluster.run)
         require(problems)
     note_each(notes)
 
@@ -51,7 +49,7 @@ def test_try_snapshot(cluster: Cluster) -> None:
 @step(52, "Restore the snapshot on every host", on=Role.CONTROL_NODE, when=RESTORE, stage="5 restore")
 def test_stage_snapshot(cluster: Cluster) -> None:
     """The new data is written next to the old data, with a new token. So the cluster and its members get new IDs."""
-    restoration = Restoration(cluster)
+    restoration = api.Restoration(cluster)
     with action(
         "run `snapshot restore` into a staging directory on every host",
         otherwise="The old data is untouched. Check the free space in the data directory (df -h). Then rerun, or abort.",
@@ -69,7 +67,7 @@ def test_stage_snapshot(cluster: Cluster) -> None:
 @step(53, "Replace the data on every host", on=Role.CONTROL_NODE, when=RESTORE)
 def test_install_restored_data(cluster: Cluster) -> None:
     """The old data is moved aside, never deleted. The fences stay, so a reboot starts nothing."""
-    restoration = Restoration(cluster)
+    restoration = api.Restoration(cluster)
     with precondition("every reachable host is fenced, unless the restored cluster has been started", after=30):
         assert cluster.unfenced() == []
     with action("move the old data aside, move the restored data in, and edit initial-cluster") as executor:
@@ -90,7 +88,7 @@ def test_install_restored_data(cluster: Cluster) -> None:
 @step(54, "Start the restored cluster", on=Role.CONTROL_NODE, when=RESTORE, destructive=True)
 def test_start_restored_cluster(cluster: Cluster) -> None:
     """Clients can write as soon as a quorum runs, so this is the point of no return."""
-    restoration = Restoration(cluster)
+    restoration = api.Restoration(cluster)
     settings, size = restoration.settings, restoration.snapshot.size
     otherwise = (
         "A member waits for a quorum, so the cause may be on another host. Read etcd's log on each:\n"
@@ -108,7 +106,7 @@ def test_start_restored_cluster(cluster: Cluster) -> None:
 def test_disarm_stored_alarms(cluster: Cluster) -> None:
     """A snapshot contains the alarms of the old cluster. With one of them, the new cluster would refuse writes."""
     with action("disarm any alarm") as executor:
-        if alarms := Restoration(cluster).alarms():
+        if alarms := api.Restoration(cluster).alarms():
             note_each((ALARM_TASKS.get(kind, f"The alarm {kind} was disarmed.") for kind in alarms), "manual-task")
             executor.apply(operations.restore.disarm_alarms(cluster.survivor.surveyed))
     with postcondition("the cluster accepts writes"):
@@ -120,6 +118,6 @@ def test_disarm_stored_alarms(cluster: Cluster) -> None:
 def test_compare_with_snapshot(cluster: Cluster) -> None:
     """At the snapshot's revision, every member must have the snapshot's keys and values."""
     with postcondition("no key differs from the snapshot"):
-        problems, notes = compare_with_snapshot(cluster, cluster.diagnosis.members)
+        problems, notes = api.compare_with_snapshot(cluster, cluster.diagnosis.members)
         require(problems)
         note_each(notes)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import requorum.api as api
 from requorum.api import (
     UNDELETE,
     Cluster,
     Host,
     Role,
-    Undelete,
     action,
     check_fetched,
     finish_fetches,
@@ -25,7 +25,7 @@ from requorum.api import (
 @step(25.7, "Save a snapshot before the undelete", on=Role.SURVIVOR, when=UNDELETE, stage="2 backup")
 def test_back_up_before_undelete(host: Host, cluster: Cluster) -> None:
     """The snapshot also keeps etcd's history for a resumed run."""
-    undelete, snapshot = Undelete(cluster.run), cluster.backup.snapshot("before", host.facts) / "snapshot.db"
+    undelete, snapshot = api.Undelete(cluster.run), cluster.backup.snapshot("before", host.facts) / "snapshot.db"
     with precondition("a snapshot can be saved"):
         require(undelete.check_backup(host.facts))
     with action("save a snapshot and have it fetched") as executor:
@@ -41,7 +41,7 @@ def test_undelete_keys(host: Host, cluster: Cluster) -> None:
 
     Kubernetes' controller manager is stopped meanwhile, if its garbage collector could delete the keys again.
     """
-    undelete = Undelete(cluster.run)
+    undelete = api.Undelete(cluster.run)
     with action("create the keys that are still missing") as executor:
         try:
             executor.apply(undelete.create_keys(host.name))
@@ -62,7 +62,7 @@ def test_finish_undelete(host: Host, cluster: Cluster) -> None:
     with action(
         "finish fetching the snapshot", otherwise="The keys are back. The snapshot is on the host."
     ) as executor:
-        executor.apply(Undelete(cluster.run).forget_backup(host.name))
+        executor.apply(api.Undelete(cluster.run).forget_backup(host.name))
         finish_fetches(executor, cluster.run)
     with postcondition("the snapshot has a verified archive in the run's directory"):
         require(check_fetched(cluster.run))

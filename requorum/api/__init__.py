@@ -6,6 +6,7 @@ See docs/reference/step-api.md.
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from requorum import procedures
 from requorum.api import operations
@@ -93,11 +94,8 @@ from requorum.engine.roles import Role, Roles, role
 from requorum.engine.survey.coverage import describe_left_out
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.restore import stage_of
+from requorum.imports import import_on_use
 from requorum.invocation import command as command_for
-from requorum.platforms.ansible.fixture import AnsibleGroup
-from requorum.platforms.flannel.fixture import FlannelHosts
-from requorum.platforms.kubernetes.fixture import ControlPlane
-from requorum.platforms.openshift.fixture import Masters
 from requorum.platforms.patroni.fixture import PatroniKeys
 from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.steps.assertions import require
@@ -131,7 +129,6 @@ from requorum.plugin.steps.waiting import (
     wait_until_writable,
 )
 from requorum.problems import Problem
-from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.bump.fixture import BumpCheck
 from requorum.procedures.certificates.fixture import Authority
 from requorum.procedures.certificates.procedure import CertificateRepair, unresponsive_members
@@ -142,15 +139,38 @@ from requorum.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.procedures.registry import uncorrected
 from requorum.procedures.repair import Repairable
 from requorum.procedures.restart_order import Moment
-from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
 from requorum.procedures.restore.preflight import check_restorable
-from requorum.procedures.restore.snapshots.trial import distribute_snapshot
-from requorum.procedures.start.fixture import Starter
 from requorum.procedures.start.procedure import with_wrong_owner
-from requorum.procedures.undelete.procedure import Undelete
 from requorum.procedures.v2.fixture import V2Store
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
+
+_SUBJECTS = {
+    "AnsibleGroup": "requorum.platforms.ansible.fixture:AnsibleGroup",
+    "FlannelHosts": "requorum.platforms.flannel.fixture:FlannelHosts",
+    "ControlPlane": "requorum.platforms.kubernetes.fixture:ControlPlane",
+    "Masters": "requorum.platforms.openshift.fixture:Masters",
+    "inspect_newest_backup": "requorum.procedures.backup.newest:inspect_newest_backup",
+    "Restoration": "requorum.procedures.restore.fixture:Restoration",
+    "compare_with_snapshot": "requorum.procedures.restore.fixture:compare_with_snapshot",
+    "distribute_snapshot": "requorum.procedures.restore.snapshots.trial:distribute_snapshot",
+    "Starter": "requorum.procedures.start.fixture:Starter",
+    "Undelete": "requorum.procedures.undelete.procedure:Undelete",
+}
+"""The names that most recoveries do not need. The runbook writes `api.Masters`, so that they are imported on use."""
+
+if TYPE_CHECKING:
+    from requorum.platforms.ansible.fixture import AnsibleGroup
+    from requorum.platforms.flannel.fixture import FlannelHosts
+    from requorum.platforms.kubernetes.fixture import ControlPlane
+    from requorum.platforms.openshift.fixture import Masters
+    from requorum.procedures.backup.newest import inspect_newest_backup
+    from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
+    from requorum.procedures.restore.snapshots.trial import distribute_snapshot
+    from requorum.procedures.start.fixture import Starter
+    from requorum.procedures.undelete.procedure import Undelete
+else:
+    __getattr__ = import_on_use(__name__, _SUBJECTS)
 
 
 def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:
@@ -200,5 +220,13 @@ def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
 
 
 # Every name above belongs to the step API, except those that are imported only for this module's own functions.
-_INTERNAL = {"Collection", "MissingFactError", "Repairable", "annotations", "check_restorable"}
-__all__ = [name for name in dir() if not name.startswith("_") and name not in _INTERNAL]
+_INTERNAL = {
+    "Collection",
+    "MissingFactError",
+    "Repairable",
+    "TYPE_CHECKING",
+    "annotations",
+    "check_restorable",
+    "import_on_use",
+}
+__all__ = [name for name in (*dir(), *_SUBJECTS) if not name.startswith("_") and name not in _INTERNAL]

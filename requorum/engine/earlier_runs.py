@@ -11,14 +11,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from requorum.audit.journal.file import Entry, Journal, VerificationError
 from requorum.audit.journal.records import Run, RunOutline, VerdictGiven
-from requorum.audit.report.builder import build_report
-from requorum.audit.report.model import Report
-from requorum.audit.report.overview import key_facts
-from requorum.audit.report.recovery import recovery_of
-from requorum.audit.report.timeline import timeline_of
+
+if TYPE_CHECKING:
+    from requorum.audit.report.model import Report
 
 SECONDS = 1.0
 """How long all earlier journals together may take to read."""
@@ -78,6 +77,11 @@ def _collect(own: Path, recoveries: Mapping[str, str], found: dict[str, RunOutli
 def _add(
     directory: Path, recoveries: Mapping[str, str], names: set[str], found: dict[str, RunOutline], deadline: float
 ) -> None:
+    # Only a resumed recovery gets here, so a new one imports no report before its steps.
+    from requorum.audit.report.overview import key_facts
+    from requorum.audit.report.recovery import recovery_of
+    from requorum.audit.report.timeline import timeline_of
+
     name, path = directory.name, directory / "journal.jsonl"
     try:
         report = _read(path, deadline)
@@ -102,6 +106,8 @@ def _add(
 
 def _read(path: Path, deadline: float) -> Report | None:
     """Return the report of a run; None for a mode that changes nothing. Raises TimeoutError beyond the budget."""
+    from requorum.audit.report.builder import build_report
+
     if not path.is_file() or path.stat().st_size > MAX_BYTES:
         raise TimeoutError
     entries: list[Entry] = []

@@ -1,11 +1,10 @@
-"""The list of platforms."""
+"""The list of platforms. Each imports its fixture and operations only if a host has it."""
 
 from __future__ import annotations
 
 from requorum.engine.platform import Platform
 from requorum.engine.run import Run
 from requorum.inventory import Inventory
-from requorum.platforms.ansible.platform import AnsiblePlatform
 from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.kubernetes.platform import KubernetesPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
@@ -16,4 +15,9 @@ def platforms_for(inventory: Inventory, *, is_undelete: bool = False) -> tuple[P
     masters = frozenset(inventory.master_names)
     if is_undelete:
         return (KubernetesPlatform(masters),)
-    return OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform(), AnsiblePlatform()
+    on_hosts = OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform()
+    if not inventory.ansible_inventory:
+        return on_hosts
+    from requorum.platforms.ansible.platform import AnsiblePlatform
+
+    return *on_hosts, AnsiblePlatform()

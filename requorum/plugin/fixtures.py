@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import pytest
 
 from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
-from requorum.platforms.ansible.fixture import AnsibleGroup
-from requorum.platforms.flannel.fixture import FlannelHosts
-from requorum.platforms.kubernetes.fixture import ControlPlane
-from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin.state import run_of
 from requorum.procedures.registry import Authority, V2Store
+
+if TYPE_CHECKING:  # Only a run that has a platform imports it.
+    from requorum.platforms.ansible.fixture import AnsibleGroup
+    from requorum.platforms.flannel.fixture import FlannelHosts
+    from requorum.platforms.kubernetes.fixture import ControlPlane
+    from requorum.platforms.openshift.fixture import Masters
 
 
 @pytest.fixture
@@ -48,6 +52,8 @@ def former_clients(request: pytest.FixtureRequest) -> ClientBaselines:
 @pytest.fixture
 def ansible(request: pytest.FixtureRequest) -> AnsibleGroup:
     """The [etcd] group of the operator's Ansible inventory."""
+    from requorum.platforms.ansible.fixture import AnsibleGroup
+
     return AnsibleGroup(run_of(request.config))
 
 
@@ -72,16 +78,22 @@ def authority(request: pytest.FixtureRequest) -> Authority:
 @pytest.fixture
 def masters(request: pytest.FixtureRequest) -> Masters:
     """The OpenShift masters that use this etcd."""
+    from requorum.platforms.openshift.fixture import Masters
+
     return Masters(run_of(request.config))
 
 
 @pytest.fixture
 def control_plane(request: pytest.FixtureRequest) -> ControlPlane:
     """The Kubernetes API servers, controller managers and schedulers that use this etcd."""
+    from requorum.platforms.kubernetes.fixture import ControlPlane
+
     return ControlPlane(run_of(request.config))
 
 
 @pytest.fixture
 def flannel(request: pytest.FixtureRequest) -> FlannelHosts:
     """Flannel on the hosts that have it."""
+    from requorum.platforms.flannel.fixture import FlannelHosts
+
     return FlannelHosts(run_of(request.config))

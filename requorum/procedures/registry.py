@@ -24,7 +24,6 @@ from requorum.procedures.repair import Repair
 from requorum.procedures.replace import ReplaceMembers
 from requorum.procedures.restore.salvage.procedure import SalvageProcedure
 from requorum.procedures.start.procedure import StartRepair
-from requorum.procedures.undelete.procedure import Undelete
 from requorum.procedures.v2.fixture import V2Store as V2Store
 
 REPAIRS: list[type[Repair]] = [
@@ -59,7 +58,10 @@ class Procedures:
         """Those that the run carries out, under one confirmation."""
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
-        if (undelete := Undelete(run)).applies():
+        if run.request.undelete is not None:
+            from requorum.procedures.undelete.procedure import Undelete
+
+            undelete = Undelete(run)
             self.repairs, self.all, self.active, self.leading = [], (undelete,), (undelete,), undelete
 
 

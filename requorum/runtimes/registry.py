@@ -2,31 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from functools import cache
+from pkgutil import resolve_name
 
 from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import service
 from requorum.facts.machine.service import Unit
 from requorum.runtimes.base import Runtime
-from requorum.runtimes.compose.runtime import Compose
-from requorum.runtimes.container import Container
-from requorum.runtimes.static_pod.kubeadm import KubeadmPod
-from requorum.runtimes.static_pod.runtime import StaticPod
-from requorum.runtimes.systemd import Systemd
 
-RUNTIMES: Mapping[str, Runtime] = {
-    "service": Systemd(),
-    "container": Container(),
-    "compose": Compose(),
-    "openshift": StaticPod(),
-    "kubeadm": KubeadmPod(),
+RUNTIMES = {
+    "service": "requorum.runtimes.systemd:Systemd",
+    "container": "requorum.runtimes.container:Container",
+    "compose": "requorum.runtimes.compose.runtime:Compose",
+    "openshift": "requorum.runtimes.static_pod.runtime:StaticPod",
+    "kubeadm": "requorum.runtimes.static_pod.kubeadm:KubeadmPod",
 }
-"""The runtimes by kind. Static pods are listed by their installer."""
+"""The runtimes by kind, each imported on use. Static pods are listed by their installer."""
 
 
 def runtime_for(detected: RuntimeFacts) -> Runtime:
-    return RUNTIMES[detected.profile.name if detected.kind == "static-pod" else detected.kind]
+    return _load(detected.profile.name if detected.kind == "static-pod" else detected.kind)
+
+
+@cache
+def _load(kind: str) -> Runtime:
+    runtime: Runtime = resolve_name(RUNTIMES[kind])()
+    return runtime
 
 
 def runtime_of(facts: HostFacts) -> Runtime:

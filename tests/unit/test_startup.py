@@ -1,17 +1,118 @@
-"""The shortcuts at the start of a run must not change what is imported."""
+"""A run imports only the subjects that it needs, and the shortcuts at its start change nothing else."""
 
 from __future__ import annotations
 
+import ast
 import dataclasses
 import gc
 import os
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
+from types import ModuleType
 
 import pytest
 
-from requorum import imports
+from requorum import api, imports
+from requorum.runtimes.base import Runtime
+from requorum.runtimes.registry import RUNTIMES
+
+PROJECT = Path(__file__).parents[2]
+
+PLAIN_RECOVERY = """
+import runpy, sys
+from pathlib import Path
+
+import conftest
+from requorum.engine.run import Run
+from requorum.platforms.registry import platforms_for
+from requorum.plugin import activation, fixtures
+from requorum.plugin.output.confirm import confirmation_text
+from requorum.plugin.scheduling.selection import targets
+from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.procedures import decision, inspection
+from requorum.procedures.registry import Procedures
+from tests.unit.builders import emptied, inventory, leaderless, survey
+
+run = Run("recovery", inventory(), Path(sys.argv[1]), "r1", "ada@desk", 1, (), platforms=platforms_for(inventory()))
+run.survey = survey(leaderless(0), emptied(1), emptied(2))
+run.adopt(decision.give_verdict(run))
+for procedure in Procedures(run).all:
+    procedure.prepare()
+    run.adopt(procedure.conclude(run.diagnosis))
+assert run.acts and run.diagnosis.verdict.value == "lost"
+inspection.record_survey(run)
+confirmation_text(run), run.client_notes(), run.client_manual_tasks()
+names = [value for path in Path("runbook").glob("test_*.py") for value in runpy.run_path(path).values()]
+assert sum(bool(targets(run, getattr(one, ATTRIBUTE))) for one in names if callable(one) and hasattr(one, ATTRIBUTE)) > 20
+print(*sys.modules)
+"""
+"""Does what precedes the first step of a recovery of plain hosts, without the hosts, and prints the imported modules."""
+
+UNNEEDED = (
+    "audit.report.builder",
+    "audit.report.model",
+    "backups.catalog",
+    "backups.stores.s3",
+    "backups.unpack",
+    "cli",
+    "init",
+    "platforms.ansible",
+    *(
+        f"platforms.{name}.{part}"
+        for name in ("flannel", "kubernetes", "openshift")
+        for part in ("fixture", "operations")
+    ),
+    "procedures.backup",
+    "procedures.quota.operations",
+    "procedures.restore.fixture",
+    "procedures.restore.salvage.replayer",
+    "procedures.restore.snapshots.search",
+    "procedures.restore.snapshots.source",
+    "procedures.start.fixture",
+    "procedures.undelete",
+    "procedures.v2.operations",
+    "runtimes.compose",
+    "runtimes.container",
+    "runtimes.static_pod.kubeadm",
+    "runtimes.static_pod.runtime",
+    "salvage",
+)
+
+
+def test_a_plain_recovery_imports_no_subject_that_it_does_not_need(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", PLAIN_RECOVERY, str(tmp_path)]
+    imported = subprocess.run(command, cwd=PROJECT, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
+    unneeded = [import_module(f"requorum.{name}").__name__ for name in UNNEEDED]  # a renamed module must not pass
+    assert "requorum.runtimes.systemd" in imported
+    assert [name for name in (*unneeded, "jinja2") if name in imported] == []
+
+
+def test_every_import_within_a_function_resolves() -> None:
+    """Such an import would otherwise fail in the middle of a recovery."""
+    sources = (ast.parse(path.read_bytes()) for path in (PROJECT / "requorum").rglob("*.py"))
+    functions = (node for source in sources for node in ast.walk(source) if isinstance(node, ast.FunctionDef))
+    late = [node for function in functions for node in ast.walk(function) if isinstance(node, ast.ImportFrom)]
+    names = {f"{node.module}.{one.name}" for node in late for one in node.names if node.module.startswith("requorum")}
+    assert "requorum.platforms.openshift.fixture.Masters" in names
+    for name in names:
+        resolve_name(name)
+
+
+def test_every_name_that_is_imported_on_use_resolves() -> None:
+    assert all(getattr(api, name).__name__ == name for name in api._SUBJECTS)
+    assert all(Runtime in resolve_name(place).__mro__ for place in RUNTIMES.values())
+    assert not hasattr(api, "Missing")
+
+
+@pytest.mark.parametrize("module", [api, api.operations], ids=lambda module: module.__name__)
+def test_steps_get_the_names_that_the_type_checker_sees(module: ModuleType) -> None:
+    [block] = [node for node in ast.parse(Path(module.__file__).read_bytes()).body if isinstance(node, ast.If)]
+    typed = {one.asname or one.name: f"{node.module}.{one.name}" for node in block.body for one in node.names}
+    assert typed.keys() == module._SUBJECTS.keys()
+    assert all(getattr(module, name) is resolve_name(place) for name, place in typed.items())
 
 
 def test_garbage_collection_is_suspended_only_within_the_block(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -34,5 +135,5 @@ def test_a_run_leaves_nothing_in_the_cache_directory(tmp_path: Path) -> None:
         "import conftest; from requorum.audit.report import builder, html; html.render_page(builder.build_report([]))"
     )
     variables = os.environ | {"XDG_CACHE_HOME": str(tmp_path)}
-    subprocess.run([sys.executable, "-c", script], cwd=Path(__file__).parents[2], env=variables, check=True)
+    subprocess.run([sys.executable, "-c", script], cwd=PROJECT, env=variables, check=True)
     assert list(tmp_path.iterdir()) == []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from requorum.changes import Change
 from requorum.diagnosis.verdict.names import Verdict
@@ -13,10 +13,11 @@ from requorum.engine.run import Run
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
 from requorum.facts.host import HostFacts
-from requorum.platforms.kubernetes.changes import StartComponents
 from requorum.platforms.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
-from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.remote import Output, UnexpectedOutputError
+
+if TYPE_CHECKING:
+    from requorum.platforms.kubernetes.fixture import ControlPlane
 
 _RESTART_WATCHERS = (
     "Requorum has restarted the control plane, but no other client of the API. On every other node, run:\n"
@@ -62,9 +63,11 @@ class KubernetesPlatform(Platform[Run]):
         return [text] if names and run.current_diagnosis.verdict is not Verdict.UNDELETE else []
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
-        if run.current_diagnosis.verdict is Verdict.UNDELETE:  # That procedure describes its own changes.
+        plane = _control_plane_of(run)
+        if (
+            plane is None or run.current_diagnosis.verdict is Verdict.UNDELETE
+        ):  # That procedure describes its own changes.
             return []
-        plane = ControlPlane(run)
         stopped = [name for name in plane.hosts if plane.surveyed(name).pending_restarts]
         if run.mode == "abort":
             text = f"{', '.join(stopped)}: The control plane will be started again, unless its member stays fenced."
@@ -86,14 +89,17 @@ class KubernetesPlatform(Platform[Run]):
 
     def after_join(self, run: Run, host: str) -> list[Change]:
         """Return the changes that put a stacked control plane's manifests back, without waiting for its processes."""
-        plane = ControlPlane(run)
-        changes = plane.start([host]) if host in plane.hosts and plane.is_stacked(host) else []
-        return [change for change in changes if not isinstance(change, StartComponents)]
+        plane = _control_plane_of(run)
+        if plane is None or host not in plane.hosts or not plane.is_stacked(host):
+            return []
+        from requorum.platforms.kubernetes.changes import StartComponents
+
+        return [change for change in plane.start([host]) if not isinstance(change, StartComponents)]
 
     def manual_tasks(self, run: Run) -> list[str]:
         """Return which clients the operator has to restart, and what is left of the hosts that are not members."""
-        plane, bump, tasks = ControlPlane(run), run.bump, self.notes(run)
-        if not plane.hosts:
+        plane, bump, tasks = _control_plane_of(run), run.bump, self.notes(run)
+        if plane is None:
             return tasks
         if bump and bump.clients_to_restart:  # without `masters`, the run itself reports the result of the bump
             tasks.append(f"{bump.result}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS)
@@ -108,6 +114,15 @@ class KubernetesPlatform(Platform[Run]):
         if edited := plane.edited_endpoints():
             tasks.append(_KUBEADM_CONFIG.format(urls=", ".join(edited)))
         return tasks
+
+
+def _control_plane_of(run: Run) -> ControlPlane | None:
+    """Return the fixture; None if no host has an API server that uses this etcd."""
+    if not run.hosts(Role.KUBERNETES):
+        return None
+    from requorum.platforms.kubernetes.fixture import ControlPlane
+
+    return ControlPlane(run)
 
 
 def _hosts_without_manifest(run: Run) -> list[str]:

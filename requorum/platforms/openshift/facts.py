@@ -55,6 +55,7 @@ moved_out() {{  # print the command that moves a component's manifest back; fail
 
 _NOTES, _SUM, _CONFIG, _ORIGINAL = (f"--- requorum: {name} ---" for name in ("notes", "sum", "config", "found"))
 
+NO_OC = "`oc exec` cannot save a snapshot without quorum. The data of this static pod is copied on the host instead."
 NOT_OPENSHIFT = "kubernetes"
 """The only output of COMMAND on a Kubernetes master, which another platform reads."""
 
@@ -244,3 +245,8 @@ def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -
         moved=tuple(rest for kind, _, rest in lines if kind == "moved"),
         expired=describe_expired(((path, pem) for _, pem, path in certificates), now),
     )
+
+
+def uses_oc(facts: AnyFacts) -> bool:
+    master = Master.of(facts)
+    return isinstance(facts, HostFacts) and master is not None and master.saves_snapshots(facts)

@@ -21,7 +21,7 @@ from requorum.facts.shell import CTL
 from requorum.parsing.urls import host_of
 from requorum.platforms.base import ClientFixture
 from requorum.platforms.openshift import addons, api, operations
-from requorum.platforms.openshift.facts import COMPONENTS, ENVIRONMENT, Component, Master, master_of
+from requorum.platforms.openshift.facts import COMPONENTS, ENVIRONMENT, Component, Master, master_of, uses_oc
 from requorum.platforms.openshift.snapshot import FALLBACK
 from requorum.problems import Problem
 from requorum.remote import RemoteError
@@ -35,7 +35,6 @@ _INSPECT = (
 )
 """What to do if a component does not restart or respond."""
 
-NO_OC = "`oc exec` cannot save a snapshot without quorum. The data of this static pod is copied on the host instead."
 
 RENEW_SDN = (
     "for pod in $(oc -n openshift-sdn get pods -l app=sdn -o name); do oc -n openshift-sdn delete $pod; sleep 60; done"
@@ -69,11 +68,6 @@ _UNLISTED = (
 _INSPECT_ADDONS = (
     "  oc -n kube-service-catalog get daemonset apiserver -o yaml\n  oc -n kube-system get configmaps -o yaml"
 )
-
-
-def uses_oc(facts: AnyFacts) -> bool:
-    master = Master.of(facts)
-    return isinstance(facts, HostFacts) and master is not None and master.saves_snapshots(facts)
 
 
 class Masters(ClientFixture[Master]):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import disagreements, host_addresses, hosts_of
@@ -16,10 +16,11 @@ from requorum.engine.survey.surveyor import TIMEOUT_EXITS
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment.discovery_errors import NEEDS_ROOT
-from requorum.platforms.openshift import operations
-from requorum.platforms.openshift.facts import AGAIN, COMMAND, NOT_OPENSHIFT, Master, master_of, parse
-from requorum.platforms.openshift.fixture import NO_OC, Masters, uses_oc
+from requorum.platforms.openshift.facts import AGAIN, COMMAND, NO_OC, NOT_OPENSHIFT, Master, master_of, parse, uses_oc
 from requorum.remote import Output, UnexpectedOutputError
+
+if TYPE_CHECKING:
+    from requorum.platforms.openshift.fixture import Masters
 
 
 @dataclass(frozen=True)
@@ -55,8 +56,8 @@ class OpenShiftPlatform(Platform[Run]):
         return parse(output, known if isinstance(known, Master) else None)
 
     def notes(self, run: Run) -> list[str]:
-        masters = Masters(run)
-        return [*masters.unreachable_notes, *masters.unlisted_notes]
+        masters = _masters_of(run)
+        return [*masters.unreachable_notes, *masters.unlisted_notes] if masters else []
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
         hosts = () if run.mode == "abort" else _masters_to_change(run)
@@ -70,13 +71,24 @@ class OpenShiftPlatform(Platform[Run]):
         return NO_OC if uses_oc(facts) else ""
 
     def snapshot_fallback(self, run: Run, facts: AnyFacts, directory: PurePosixPath) -> str:
-        return Masters(run).saved_without_oc(facts, directory)
+        return masters.saved_without_oc(facts, directory) if (masters := _masters_of(run)) else ""
 
     def manual_tasks(self, run: Run) -> list[str]:
-        return Masters(run).manual_tasks()
+        return masters.manual_tasks() if (masters := _masters_of(run)) else []
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
+        from requorum.platforms.openshift import operations
+
         return operations.roll_back(facts, restarts=restarts)
+
+
+def _masters_of(run: Run) -> Masters | None:
+    """Return the fixture; None if the inventory lists no master and the survey has found none."""
+    if not run.inventory.master_names and not any(facts.machine.is_master for facts in run.reached.values()):
+        return None
+    from requorum.platforms.openshift.fixture import Masters
+
+    return Masters(run)
 
 
 def _masters_to_change(run: Run) -> tuple[str, ...]:

@@ -1,4 +1,7 @@
-"""The restore: start a new cluster on every host from the snapshot that `--restore` names."""
+"""The restore: start a new cluster on every host from the snapshot that `--restore` names.
+
+Every run consults this procedure. Whatever finds or reads a snapshot is imported on use, so that other runs do not pay for it.
+"""
 
 from __future__ import annotations
 
@@ -29,18 +32,15 @@ from requorum.parsing.location import is_url
 from requorum.problems import Problem
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
-from requorum.procedures.restore.configuration import advise_unpacking
 from requorum.procedures.restore.facts import compare_hosts
 from requorum.procedures.restore.preflight import bump_for_restore, check_versions
 from requorum.procedures.restore.rules import diagnose_restore
-from requorum.procedures.restore.snapshots.alternatives import DAMAGE_CODES, offer_alternative
 from requorum.procedures.restore.snapshots.found import describe_found, with_remedy, without_call_for_snapshot
-from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, suggest_snapshots
-from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.rescued import UNCERTAIN_KEYS
 
 if TYPE_CHECKING:
     from requorum.procedures.restore.salvage.replayer import Replayer
+    from requorum.procedures.restore.snapshots.source import SnapshotSource
 
 
 class RestoreProcedure(Procedure):
@@ -51,6 +51,10 @@ class RestoreProcedure(Procedure):
 
     @property
     def _source(self) -> SnapshotSource | None:
+        if not self.run.request.restore:
+            return None
+        from requorum.procedures.restore.snapshots.source import SnapshotSource
+
         return self.run.resources.get(SnapshotSource)
 
     @property
@@ -69,11 +73,16 @@ class RestoreProcedure(Procedure):
         """Start reading the snapshot. It is read only once."""
         run = self.run
         if run.request.restore and self._source is None:
+            from requorum.procedures.restore.snapshots.source import SnapshotSource
+
             cluster, identities = run.inventory.cluster, run.inventory.backup.identities
             run.resources.put(SnapshotSource(run.request.restore, cluster, run.remotes, identities=identities))
 
     def advise_unconfigured(self, hosts: Collection[str]) -> str:
         """Return how to take the files from the given backup. If none is given and no member is left, list the backups."""
+        from requorum.procedures.restore.configuration import advise_unpacking
+        from requorum.procedures.restore.snapshots.search import search_backups, search_bucket
+
         run = self.run
         if source := self._source:
             if problems := source.result()[1]:
@@ -101,7 +110,6 @@ class RestoreProcedure(Procedure):
 
     @property
     def _replayer(self) -> Replayer:
-        # An ordinary run must not pay for this import.
         from requorum.procedures.restore.salvage.replayer import Replayer
 
         return self.run.resource(Replayer, Replayer)
@@ -147,6 +155,10 @@ class RestoreProcedure(Procedure):
         """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
         run, restore = self.run, found.restore
         if not run.request.restore and not found.rollback and restore is None:
+            if not found.problems:
+                return found
+            from requorum.procedures.restore.snapshots.search import suggest_snapshots
+
             remotes = [run.remotes[name] for name in run.reached]
             return suggest_snapshots(found, run.inventory, remotes, run.folder.parent)
         if restore is None or found.snapshot is None:
@@ -158,6 +170,8 @@ class RestoreProcedure(Procedure):
 
     def _with_alternative(self, found: Diagnosis) -> Diagnosis:
         """Offer another snapshot if the given one is damaged. An unfinished restore can continue only with its own."""
+        from requorum.procedures.restore.snapshots.alternatives import DAMAGE_CODES, offer_alternative
+
         run, problems = self.run, self._source.result()[1] if self._source else ()
         damage = next((one for one in found.problems if one in problems and one.code in DAMAGE_CODES), None)
         if damage is None or any(marker.restore for marker in run.own_markers):
