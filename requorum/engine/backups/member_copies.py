@@ -39,7 +39,8 @@ def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
     required = [(wal_copy, has_wal, "WAL")] if facts.machine.data_has_wal else []
     if cluster.surveyed_revision(etcd) or facts.db_only_revision:
         required.append((paths.data(facts), has_database, "database"))
-    remote = cluster.run.remotes[etcd.name]
+    remote, copies = cluster.run.remotes[etcd.name], dict.fromkeys(copy for copy, _, _ in required)
+    sums = {copy: remote.run(harmless(f"cat {shlex.quote(f'{copy}/{SUMS}')}"), seconds=30).stdout for copy in copies}
     return [
         Problem(
             "backup-incomplete",
@@ -48,7 +49,7 @@ def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
             f"If part of the data is on a disk that is not mounted, mount it.\n{discard_advice(copy)}",
         )
         for copy, is_listed, part in required
-        if not is_listed(remote.run(harmless(f"cat {shlex.quote(f'{copy}/{SUMS}')}"), seconds=30).stdout)
+        if not is_listed(sums[copy])
     ]
 
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import compress
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -168,7 +169,7 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
 
     cluster.run.defer_if_assumed()
     emptied = [facts for facts in cluster.reached if facts.name in cluster.diagnosis.others and not facts.has_data]
-    lines = [f"{facts.name} has data again." for facts in emptied if has_wal(facts)]
+    lines = [f"{facts.name} has data again." for facts in compress(emptied, map_concurrently(has_wal, emptied))]
     diagnosis = cluster.diagnose_again() if lines else cluster.diagnosis
     if (diagnosis.verdict, diagnosis.survivor) == (Verdict.LOST, cluster.diagnosis.survivor):
         return []

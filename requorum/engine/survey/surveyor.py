@@ -213,7 +213,8 @@ class Surveyor:
         if self._skips_writes(facts):
             facts = replace(facts, api=replace(facts.api, linear=False, error="it serves reads, but applies no write"))
         if _is_unhealthy_member(facts):
-            return self.with_data(facts)
+            is_undisturbed = isinstance(known, HostFacts) and _has_not_ended(known, facts)
+            return self.with_data(facts, may_have_ended=not is_undisturbed)
         return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
 
     def _skips_writes(self, facts: HostFacts) -> bool:
@@ -384,13 +385,14 @@ class Surveyor:
             return facts
         return fresh if fresh.api.is_healthy else facts
 
-    def with_data(self, facts: HostFacts) -> HostFacts:
+    def with_data(self, facts: HostFacts, *, may_have_ended: bool = True) -> HostFacts:
         """Return the facts of a member that does not serve, with its data and what its service log says."""
         with ThreadPoolExecutor(max_workers=4) as pool:  # in parallel, because a container's log is slow to read
             lost, crashed = pool.submit(self.leader_lost, facts), pool.submit(self.crash, facts)
-            observed, ended = pool.submit(self._activity, facts), pool.submit(self.ending, facts)
+            observed = pool.submit(self._activity, facts)
+            ended = pool.submit(self.ending, facts) if may_have_ended else None
             data = self.data(facts)
-        facts = replace(facts, activity=observed.result(), ending=ended.result())
+        facts = replace(facts, activity=observed.result(), ending=ended.result() if ended else None)
         if not data.unwritten:  # An emptied member crashes too, but has no data to blame.
             data = self.with_trial(facts.name, replace(data, crash=data.crash or crashed.result()))
         if (at := lost.result()) is not None:
@@ -515,6 +517,12 @@ def _seconds_to_probe(reached: Collection[str], before: Mapping[str, HostFacts |
 
 def _is_unhealthy_member(facts: HostFacts) -> bool:
     return facts.has_data and not facts.api.is_healthy
+
+
+def _has_not_ended(known: HostFacts, facts: HostFacts) -> bool:
+    """Return whether an earlier survey found no ending of etcd, and the same process has been running since."""
+    before, now = ({(one.pid, one.started) for one in each.processes} for each in (known, facts))
+    return _is_unhealthy_member(known) and known.ending is None and bool(now) and now == before
 
 
 def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:

@@ -11,22 +11,43 @@ from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.remote import Remote
 
+_GUESSED_BYTES = 1 << 20
+_last_read: dict[tuple[str, str], list[Range]] = {}
+"""The ranges of the latest read, by host and path. A recovery reads the same ones again before each risky step."""
+
 
 def read_database(
     remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Value], name: str = "db"
 ) -> Value:
     """Run `reader` on the database in a host's `snap` directory, transferring only the blocks it asks for.
 
+    The first round trip repeats the whole latest read, in its order. Its blocks are used for as long as the reader asks for
+    the same ranges, so the reader still detects a concurrent write. No content is kept between reads.
+
     Raises DataError if the database cannot be read, and RemoteError if the host does not respond.
     """
     path = f"{snap}/{name}"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
 
-    def read(wanted: list[Range]) -> list[bytes]:
+    guessed, asked, ahead = _last_read.pop((remote.name, path), []), list[Range](), list[bytes]()
+
+    def fetch(wanted: list[Range]) -> list[bytes]:
         lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
         result = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
         if result.exit != 0:
             raise DataError(f"{path} cannot be read: {result.stderr.strip()}")
         return [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
 
-    return serve(reader, read)
+    def read(wanted: list[Range]) -> list[bytes]:
+        start = len(asked)
+        asked.extend(wanted)
+        if asked != guessed[: len(asked)]:
+            return fetch(wanted)
+        if not ahead:
+            ahead.extend(fetch(guessed))
+        return ahead[start : len(asked)]
+
+    value = serve(reader, read)
+    if sum(size for _, size in asked) <= _GUESSED_BYTES:
+        _last_read[remote.name, path] = asked
+    return value

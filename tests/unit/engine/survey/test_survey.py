@@ -94,6 +94,21 @@ class Scripted(Surveyor):
 
 
 @pytest.mark.parametrize(
+    ("processes", "is_read"),
+    [((process(),), False), ((process(started=6000),), True), ((), True)],
+    ids=["same process", "restarted", "stopped"],
+)
+def test_a_later_survey_asks_how_etcd_ended_unless_it_has_kept_running(
+    monkeypatch: pytest.MonkeyPatch, processes: tuple[object, ...], is_read: bool
+) -> None:
+    known, asked = survey(replace(leaderless(0), processes=(process(),))), []
+    now = survey(replace(leaderless(0), processes=processes))
+    monkeypatch.setattr(Scripted, "ending", lambda _, facts: asked.append(facts.name))
+    Scripted(dict.fromkeys(now), "/backup", first=now, on_disk=data(0)).all(known)
+    assert asked == [name(0)] * is_read
+
+
+@pytest.mark.parametrize(
     ("last", "expected"), [((2, 100), 1764062000.0), ((3, 101), None)], ids=["same WAL", "had a leader since"]
 )
 def test_time_of_leader_loss_outlives_the_container_that_logged_it(
