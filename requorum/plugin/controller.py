@@ -7,6 +7,7 @@ import signal
 import threading
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
@@ -41,7 +42,7 @@ from requorum.plugin.output.survey import describe_survey, reporting_progress
 from requorum.plugin.output.terminal import BriefFollower, Follower, display_name
 from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.scheduling import barriers
-from requorum.plugin.scheduling.early import run_early_steps
+from requorum.plugin.scheduling.early import import_runbook, run_early_steps
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
 from requorum.plugin.untested_version import OPTION, UNTESTED_ADVICE, untested_version_note
@@ -160,7 +161,10 @@ class Controller(StepRunner):
             locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
         waits.recall_waits(run)
-        self._examine(may_change=may_change)
+        with ThreadPoolExecutor(max_workers=1) as pool:  # The survey mostly waits for the hosts.
+            if may_change:
+                pool.submit(import_runbook, self._config)  # pytest reports any error when it collects the steps
+            self._examine(may_change=may_change)
         self._show_survey()
         self._check_locks(may_change=may_change)
         if note := self._check_version(will_change=may_change and run.acts):

@@ -151,6 +151,10 @@ class EtcdConfig:
     """The directory that relative paths start from; empty if it is unknown."""
     launch: Launch | None = None
     """How etcd is started, if the source includes the command."""
+    _edited: dict[tuple[tuple[str, str], ...], Mapping[str, str]] = field(
+        default_factory=dict, init=False, repr=False, compare=False
+    )
+    """The results of `edits`. Several checks try the same edit, and each attempt resolves the unit several times."""
 
     @property
     def credentials(self) -> tuple[tuple[str, str], ...]:
@@ -201,9 +205,9 @@ class EtcdConfig:
 
     def edits(self, settings: Mapping[str, str]) -> dict[str, str]:
         """Return the new content, by path, of each file that must change for these settings. Raises ConfigError."""
-        return {
-            path: text for path, text in self.source.edit(self.texts, settings).items() if self.texts.get(path) != text
-        }
+        if (key := tuple(settings.items())) not in self._edited:
+            self._edited[key] = self.source.edit(self.texts, settings)
+        return {path: text for path, text in self._edited[key].items() if self.texts.get(path) != text}
 
     def edited(self, settings: Mapping[str, str]) -> str:
         """Return the content of `path` with these settings changed. Raises ConfigError."""

@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import lru_cache
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
@@ -350,6 +351,7 @@ def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certific
     return [ca for ca in bundle if any(has_issued(ca, link) for link in links)]
 
 
+@lru_cache(maxsize=256)  # each check of each host verifies the same few signatures
 def has_issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
     try:
         leaf.verify_directly_issued_by(ca)

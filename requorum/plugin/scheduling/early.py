@@ -12,6 +12,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from types import ModuleType
 from typing import get_type_hints
 
 import pytest
@@ -53,8 +54,13 @@ def run_early_steps(config: pytest.Config, run: Run) -> bool:
     return True
 
 
+def import_runbook(config: pytest.Config) -> list[ModuleType]:
+    """Import the runbook's files as pytest does, which then finds them imported. Raises what their import raises."""
+    return [importtestmodule(path, config) for path in sorted(options.RUNBOOK.glob("test_*.py"))]
+
+
 def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[..., None], list[str]]]:
-    modules = [importtestmodule(path, config) for path in sorted(options.RUNBOOK.glob("test_*.py"))]
+    modules = import_runbook(config)
     functions = [one for module in modules for name, one in vars(module).items() if name.startswith("test_")]
     first_site = min((step.number for step in run.local_state.get(SiteSteps) or ()), default=float("inf"))
     for function in sorted(functions, key=lambda one: getattr(one, ATTRIBUTE).number):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterable, Sequence
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -68,7 +69,7 @@ def require_all_steps(
     """
     shipped = [item for item in collected if site_of(item) is None]
     names = {(item.path.name, item.originalname) for item in shipped}
-    missing = [f"{file}::{name}" for file, name in _steps_in_source(directory) if (file, name) not in names]
+    missing = [f"{file}::{name}" for file, name in _uncollected_steps(directory, names)]
     remaining = {item.nodeid for item in selected}
     missing += [item.nodeid for item in collected if item.nodeid not in remaining]
     missing += [item.nodeid for item in shipped if any(mark.name in _SKIPPING for mark in item.iter_markers())]
@@ -81,10 +82,11 @@ def require_all_steps(
         )
 
 
-def _steps_in_source(directory: Path) -> list[tuple[str, str]]:
-    return [
-        (path.name, node.name)
-        for path in sorted(directory.glob("test_*.py"))
-        for node in ast.parse(path.read_bytes()).body
-        if isinstance(node, ast.FunctionDef) and node.name.startswith("test_")
-    ]
+def _uncollected_steps(directory: Path, collected: Collection[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    """Yield the file and name of each step in the source that was not collected. Only a suspect file is parsed."""
+    for path in sorted(directory.glob("test_*.py")):
+        source = path.read_bytes()
+        mentioned = re.findall(r"def[\s\\]+(test_\w*)", source.decode(errors="replace"))
+        if suspects := {name for name in mentioned if (path.name, name) not in collected}:
+            functions = (node.name for node in ast.parse(source).body if isinstance(node, ast.FunctionDef))
+            yield from ((path.name, name) for name in functions if name in suspects)
