@@ -69,7 +69,7 @@ def describe_second_cluster(marker: Marker, hosts: Sequence[str], reached: Colle
         return f"{away} will form a second, writable cluster if they start with their old data. {advice}"
     if away and marker.forces:
         return (
-            f"If {away} start with their old data, etcd exits there as soon as it reaches {marker.survivor}. "
+            f"{away} may return with their old data. Their etcd then exits as soon as it reaches {marker.survivor}. "
             "If it cannot reach that host, they form a second, writable cluster. Rerun when they are back."
         )
     return ""
