@@ -1,8 +1,8 @@
 """Keep steps that were written for an earlier release working.
 
-Nothing here takes effect until an old name or module path is used. A path of the first release issues one
-DeprecationWarning and adds the old names to today's modules and classes. That release reported findings as strings,
-so problems are converted.
+Except for `add_moved_operations`, nothing here takes effect until an old module path is imported.
+A path of the first release issues one DeprecationWarning and adds the old names to today's modules and classes.
+That release reported findings as strings, so problems are converted.
 
 The tables map old names to today's dotted names. tests/unit/test_compat.py checks them against the released steps.
 """
@@ -20,13 +20,8 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
 
-from requorum.imports import import_on_use
-
 MOVED = {"cli.startup": "requorum.imports"}
 """The modules of later releases whose names are now in another module, unchanged."""
-
-MOVED_BACKUPS = {name: f"requorum.procedures.v2.operations:{name}" for name in ("back_up_v2", "list_v2_keys")}
-"""The operations that later releases have in `operations.backup`, and where they are now."""
 
 MODULES: dict[str, dict[str, str]] = {
     "ansible": {"AnsibleGroup": "requorum.platforms.ansible.fixture.AnsibleGroup"},
@@ -378,8 +373,9 @@ def install() -> None:
 
 
 def add_moved_operations(backup: ModuleType) -> None:
-    """Let the module `operations.backup` find the operations that it used to have."""
-    vars(backup)["__getattr__"] = import_on_use(backup.__name__, MOVED_BACKUPS)
+    """Give `operations.backup` the operations on the v2 store, which the steps of later releases expect there."""
+    for name in ("back_up_v2", "list_v2_keys"):
+        setattr(backup, name, resolve_name(f"requorum.procedures.v2.operations:{name}"))
 
 
 class _Importer:

@@ -1,11 +1,10 @@
-"""Keep the start of a run short: import a subject only when it is used, and collect no garbage during imports."""
+"""Suspend garbage collection during the imports at the start of a run."""
 
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
-from pkgutil import resolve_name
 
 
 @contextmanager
@@ -19,14 +18,3 @@ def quick_imports() -> Iterator[None]:
         if was_collecting:
             gc.freeze()
             gc.enable()
-
-
-def import_on_use(module: str, places: Mapping[str, str]) -> Callable[[str], object]:
-    """Return a `__getattr__` for a module. `places` says where each name is, as `package.module` or `module:name`."""
-
-    def resolve(name: str) -> object:
-        if name not in places:
-            raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        return resolve_name(places[name])
-
-    return resolve

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import requorum.api as api
 from requorum.api import (
     COPY_ADVICE,
     FROM_SURVIVOR,
@@ -11,6 +10,7 @@ from requorum.api import (
     Host,
     Role,
     Roles,
+    Starter,
     action,
     check_copy_complete,
     check_not_forced,
@@ -67,7 +67,7 @@ def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
     with precondition("the host can reach the peer port of every other member"):
         peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
         if blocked := [problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)]:
-            require(api.Starter(cluster).check_network() or blocked)
+            require(Starter(cluster).check_network() or blocked)
 
 
 @step(24.5, "Back up the data before the start", on=copied_members, when=QUORUM, parallel=True)
@@ -97,7 +97,7 @@ def test_start_members(cluster: Cluster) -> None:
 
     If a member exits again, the run starts a copy of its data in the sandbox, and stops to show what is at fault.
     """
-    starter, found = api.Starter(cluster), cluster.diagnosis
+    starter, found = Starter(cluster), cluster.diagnosis
     with precondition("every host that does not keep its data is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition("no member would start with --force-new-cluster", after=30):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import requorum.api as api
 from requorum.api import (
     FROM_SURVIVOR,
     QUORUM,
@@ -12,6 +11,7 @@ from requorum.api import (
     Host,
     Role,
     Roles,
+    Starter,
     action,
     check_not_forced,
     needs_restart,
@@ -64,7 +64,7 @@ def test_replace_certificates(host: Host, cluster: Cluster, authority: Authority
 @step(30.74, "Start the stopped members before any restart", on=start_first_once, when=QUORUM)
 def test_start_before_restarts(cluster: Cluster) -> None:
     """They keep the quorum during the restarts. If there is none to keep, they start in step 30.8."""
-    repair, starter = CertificateRepair(cluster.run), api.Starter(cluster, without=cluster.run.hosts(old_files_in_use))
+    repair, starter = CertificateRepair(cluster.run), Starter(cluster, without=cluster.run.hosts(old_files_in_use))
     with precondition("every host that does not keep its data is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition("no member would start with --force-new-cluster", after=30):

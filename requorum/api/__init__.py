@@ -6,6 +6,7 @@ See docs/reference/step-api.md.
 from __future__ import annotations
 
 from collections.abc import Collection
+from pkgutil import resolve_name as _resolve_name
 from typing import TYPE_CHECKING
 
 from requorum import procedures
@@ -94,7 +95,6 @@ from requorum.engine.roles import Role, Roles, role
 from requorum.engine.survey.coverage import describe_left_out
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.restore import stage_of
-from requorum.imports import import_on_use
 from requorum.invocation import command as command_for
 from requorum.platforms.patroni.fixture import PatroniKeys
 from requorum.plugin import ABORT, ACTS, ALWAYS, ANSWERS, FROM_SURVIVOR, LOST, QUORUM, RESTORE, UNDELETE
@@ -140,24 +140,24 @@ from requorum.procedures.registry import uncorrected
 from requorum.procedures.repair import Repairable
 from requorum.procedures.restart_order import Moment
 from requorum.procedures.restore.preflight import check_restorable
+from requorum.procedures.start.fixture import Starter
 from requorum.procedures.start.procedure import with_wrong_owner
 from requorum.procedures.v2.fixture import V2Store
 from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 _SUBJECTS = {
-    "AnsibleGroup": "requorum.platforms.ansible.fixture:AnsibleGroup",
-    "FlannelHosts": "requorum.platforms.flannel.fixture:FlannelHosts",
-    "ControlPlane": "requorum.platforms.kubernetes.fixture:ControlPlane",
-    "Masters": "requorum.platforms.openshift.fixture:Masters",
-    "inspect_newest_backup": "requorum.procedures.backup.newest:inspect_newest_backup",
-    "Restoration": "requorum.procedures.restore.fixture:Restoration",
-    "compare_with_snapshot": "requorum.procedures.restore.fixture:compare_with_snapshot",
-    "distribute_snapshot": "requorum.procedures.restore.snapshots.trial:distribute_snapshot",
-    "Starter": "requorum.procedures.start.fixture:Starter",
-    "Undelete": "requorum.procedures.undelete.procedure:Undelete",
+    "AnsibleGroup": "requorum.platforms.ansible.fixture",
+    "FlannelHosts": "requorum.platforms.flannel.fixture",
+    "ControlPlane": "requorum.platforms.kubernetes.fixture",
+    "Masters": "requorum.platforms.openshift.fixture",
+    "inspect_newest_backup": "requorum.procedures.backup.newest",
+    "Restoration": "requorum.procedures.restore.fixture",
+    "compare_with_snapshot": "requorum.procedures.restore.fixture",
+    "distribute_snapshot": "requorum.procedures.restore.snapshots.trial",
+    "Undelete": "requorum.procedures.undelete.procedure",
 }
-"""The names that most recoveries do not need. The runbook writes `api.Masters`, so that they are imported on use."""
+"""The names that few runs need, with their modules. The runbook writes `api.Masters`, so each is imported on use."""
 
 if TYPE_CHECKING:
     from requorum.platforms.ansible.fixture import AnsibleGroup
@@ -167,10 +167,13 @@ if TYPE_CHECKING:
     from requorum.procedures.backup.newest import inspect_newest_backup
     from requorum.procedures.restore.fixture import Restoration, compare_with_snapshot
     from requorum.procedures.restore.snapshots.trial import distribute_snapshot
-    from requorum.procedures.start.fixture import Starter
     from requorum.procedures.undelete.procedure import Undelete
 else:
-    __getattr__ = import_on_use(__name__, _SUBJECTS)
+
+    def __getattr__(name: str) -> object:
+        if name not in _SUBJECTS:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return _resolve_name(f"{_SUBJECTS[name]}:{name}")
 
 
 def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:
@@ -220,13 +223,5 @@ def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
 
 
 # Every name above belongs to the step API, except those that are imported only for this module's own functions.
-_INTERNAL = {
-    "Collection",
-    "MissingFactError",
-    "Repairable",
-    "TYPE_CHECKING",
-    "annotations",
-    "check_restorable",
-    "import_on_use",
-}
+_INTERNAL = {"Collection", "MissingFactError", "Repairable", "TYPE_CHECKING", "annotations", "check_restorable"}
 __all__ = [name for name in (*dir(), *_SUBJECTS) if not name.startswith("_") and name not in _INTERNAL]

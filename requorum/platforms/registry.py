@@ -1,4 +1,4 @@
-"""The list of platforms. Each imports its fixture and operations only if a host has it."""
+"""The list of platforms. Their fixtures are imported only if a run needs them."""
 
 from __future__ import annotations
 

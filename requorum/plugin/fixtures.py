@@ -1,22 +1,31 @@
-"""The fixtures of steps and checks, except for `host`, which conftest.py defines."""
+"""The fixtures of steps and checks, except for `host`, which conftest.py defines. Each class is imported on use."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from pkgutil import resolve_name
 
 import pytest
 
-from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline
-from requorum.engine.fixtures.client_host import ClientHost
-from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.plugin.state import run_of
-from requorum.procedures.registry import Authority, V2Store
 
-if TYPE_CHECKING:  # Only a run that has a platform imports it.
-    from requorum.platforms.ansible.fixture import AnsibleGroup
-    from requorum.platforms.flannel.fixture import FlannelHosts
-    from requorum.platforms.kubernetes.fixture import ControlPlane
-    from requorum.platforms.openshift.fixture import Masters
+OF_A_HOST = {
+    "etcd": "requorum.engine.fixtures.cluster:EtcdMember",
+    "client": "requorum.engine.fixtures.client_host:ClientHost",
+    "former": "requorum.engine.fixtures.baseline:HostBaseline",
+}
+"""The fixtures that are made from the run and a host's name, each with its class."""
+
+OF_THE_RUN = {
+    "cluster": "requorum.engine.fixtures.cluster:Cluster",
+    "former_clients": "requorum.engine.fixtures.baseline:ClientBaselines",
+    "authority": "requorum.procedures.registry:Authority",
+    "v2": "requorum.procedures.registry:V2Store",
+    "ansible": "requorum.platforms.ansible.fixture:AnsibleGroup",
+    "control_plane": "requorum.platforms.kubernetes.fixture:ControlPlane",
+    "flannel": "requorum.platforms.flannel.fixture:FlannelHosts",
+    "masters": "requorum.platforms.openshift.fixture:Masters",
+}
+"""The fixtures that are made from the run alone."""
 
 
 @pytest.fixture
@@ -25,75 +34,16 @@ def target(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-@pytest.fixture
-def etcd(request: pytest.FixtureRequest, target: str) -> EtcdMember:
-    """The etcd member on the step's host."""
-    return EtcdMember(run_of(request.config), target)
+def _define(name: str, place: str) -> object:
+    def of_a_host(request: pytest.FixtureRequest, target: str) -> object:
+        return resolve_name(place)(run_of(request.config), target)
+
+    def of_the_run(request: pytest.FixtureRequest) -> object:
+        return resolve_name(place)(run_of(request.config))
+
+    function = of_a_host if name in OF_A_HOST else of_the_run
+    function.__doc__ = f"See `requorum.api.{place.partition(':')[2]}`."
+    return pytest.fixture(function, name=name)
 
 
-@pytest.fixture
-def client(request: pytest.FixtureRequest, target: str) -> ClientHost:
-    """The step's host as a client of etcd."""
-    return ClientHost(run_of(request.config), target)
-
-
-@pytest.fixture
-def former(request: pytest.FixtureRequest, target: str) -> HostBaseline:
-    """The step's host as it was before the recovery that is being rolled back."""
-    return HostBaseline(run_of(request.config), target)
-
-
-@pytest.fixture
-def former_clients(request: pytest.FixtureRequest) -> ClientBaselines:
-    """The client-only hosts as they were before the recovery that is being rolled back."""
-    return ClientBaselines(run_of(request.config))
-
-
-@pytest.fixture
-def ansible(request: pytest.FixtureRequest) -> AnsibleGroup:
-    """The [etcd] group of the operator's Ansible inventory."""
-    from requorum.platforms.ansible.fixture import AnsibleGroup
-
-    return AnsibleGroup(run_of(request.config))
-
-
-@pytest.fixture
-def cluster(request: pytest.FixtureRequest) -> Cluster:
-    """The cluster as a whole."""
-    return Cluster(run_of(request.config))
-
-
-@pytest.fixture
-def v2(request: pytest.FixtureRequest) -> V2Store:
-    """The cluster's v2 keys and their backup."""
-    return V2Store(run_of(request.config))
-
-
-@pytest.fixture
-def authority(request: pytest.FixtureRequest) -> Authority:
-    """The CA, and the certificates of joining hosts."""
-    return Authority(run_of(request.config))
-
-
-@pytest.fixture
-def masters(request: pytest.FixtureRequest) -> Masters:
-    """The OpenShift masters that use this etcd."""
-    from requorum.platforms.openshift.fixture import Masters
-
-    return Masters(run_of(request.config))
-
-
-@pytest.fixture
-def control_plane(request: pytest.FixtureRequest) -> ControlPlane:
-    """The Kubernetes API servers, controller managers and schedulers that use this etcd."""
-    from requorum.platforms.kubernetes.fixture import ControlPlane
-
-    return ControlPlane(run_of(request.config))
-
-
-@pytest.fixture
-def flannel(request: pytest.FixtureRequest) -> FlannelHosts:
-    """Flannel on the hosts that have it."""
-    from requorum.platforms.flannel.fixture import FlannelHosts
-
-    return FlannelHosts(run_of(request.config))
+globals().update({name: _define(name, place) for name, place in (OF_A_HOST | OF_THE_RUN).items()})

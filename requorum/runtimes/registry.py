@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cache
 from pkgutil import resolve_name
 
 from requorum.facts.deployment.runtime import RuntimeFacts
@@ -22,11 +21,7 @@ RUNTIMES = {
 
 
 def runtime_for(detected: RuntimeFacts) -> Runtime:
-    return _load(detected.profile.name if detected.kind == "static-pod" else detected.kind)
-
-
-@cache
-def _load(kind: str) -> Runtime:
+    kind = detected.profile.name if detected.kind == "static-pod" else detected.kind
     runtime: Runtime = resolve_name(RUNTIMES[kind])()
     return runtime
 

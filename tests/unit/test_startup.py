@@ -11,11 +11,11 @@ import sys
 from importlib import import_module
 from pathlib import Path
 from pkgutil import resolve_name
-from types import ModuleType
 
 import pytest
 
 from requorum import api, imports
+from requorum.plugin import fixtures
 from requorum.runtimes.base import Runtime
 from requorum.runtimes.registry import RUNTIMES
 
@@ -60,20 +60,17 @@ UNNEEDED = (
     "cli",
     "init",
     "platforms.ansible",
-    *(
-        f"platforms.{name}.{part}"
-        for name in ("flannel", "kubernetes", "openshift")
-        for part in ("fixture", "operations")
-    ),
+    "platforms.flannel.fixture",
+    "platforms.kubernetes.fixture",
+    "platforms.kubernetes.operations",
+    "platforms.openshift.fixture",
+    "platforms.openshift.operations",
     "procedures.backup",
-    "procedures.quota.operations",
     "procedures.restore.fixture",
     "procedures.restore.salvage.replayer",
     "procedures.restore.snapshots.search",
     "procedures.restore.snapshots.source",
-    "procedures.start.fixture",
     "procedures.undelete",
-    "procedures.v2.operations",
     "runtimes.compose",
     "runtimes.container",
     "runtimes.static_pod.kubeadm",
@@ -104,15 +101,16 @@ def test_every_import_within_a_function_resolves() -> None:
 def test_every_name_that_is_imported_on_use_resolves() -> None:
     assert all(getattr(api, name).__name__ == name for name in api._SUBJECTS)
     assert all(Runtime in resolve_name(place).__mro__ for place in RUNTIMES.values())
+    for place in (fixtures.OF_A_HOST | fixtures.OF_THE_RUN).values():
+        assert resolve_name(place) is getattr(api, place.partition(":")[2])
     assert not hasattr(api, "Missing")
 
 
-@pytest.mark.parametrize("module", [api, api.operations], ids=lambda module: module.__name__)
-def test_steps_get_the_names_that_the_type_checker_sees(module: ModuleType) -> None:
-    [block] = [node for node in ast.parse(Path(module.__file__).read_bytes()).body if isinstance(node, ast.If)]
+def test_steps_get_the_names_that_the_type_checker_sees() -> None:
+    [block] = [node for node in ast.parse(Path(api.__file__).read_bytes()).body if isinstance(node, ast.If)]
     typed = {one.asname or one.name: f"{node.module}.{one.name}" for node in block.body for one in node.names}
-    assert typed.keys() == module._SUBJECTS.keys()
-    assert all(getattr(module, name) is resolve_name(place) for name, place in typed.items())
+    assert typed.keys() == api._SUBJECTS.keys()
+    assert all(getattr(api, name) is resolve_name(place) for name, place in typed.items())
 
 
 def test_garbage_collection_is_suspended_only_within_the_block(monkeypatch: pytest.MonkeyPatch) -> None:

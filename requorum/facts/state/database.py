@@ -28,7 +28,6 @@ def read_database(
     """
     path = f"{snap}/{name}"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
-
     guessed, asked, ahead = _last_read.pop((remote.name, path), []), list[Range](), list[bytes]()
 
     def fetch(wanted: list[Range]) -> list[bytes]:
@@ -39,13 +38,12 @@ def read_database(
         return [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
 
     def read(wanted: list[Range]) -> list[bytes]:
-        start = len(asked)
         asked.extend(wanted)
         if asked != guessed[: len(asked)]:
             return fetch(wanted)
         if not ahead:
             ahead.extend(fetch(guessed))
-        return ahead[start : len(asked)]
+        return ahead[len(asked) - len(wanted) : len(asked)]
 
     value = serve(reader, read)
     if sum(size for _, size in asked) <= _GUESSED_BYTES:

@@ -10,6 +10,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
+from requorum.platforms.flannel import operations
 from requorum.platforms.flannel.facts import COMMAND, RESTART, SUBNET, Flannel, flannel_of, parse
 
 
@@ -46,8 +47,6 @@ class FlannelPlatform(Platform[Run]):
         return [_describe_lost_network(flannel_of(facts)) for facts in configs.values()]
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
-        from requorum.platforms.flannel import operations
-
         return operations.roll_back(facts, restarts=restarts)
 
 

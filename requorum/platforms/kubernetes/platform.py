@@ -64,9 +64,7 @@ class KubernetesPlatform(Platform[Run]):
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
         plane = _control_plane_of(run)
-        if (
-            plane is None or run.current_diagnosis.verdict is Verdict.UNDELETE
-        ):  # That procedure describes its own changes.
+        if plane is None or run.current_diagnosis.verdict is Verdict.UNDELETE:  # An undelete lists its own.
             return []
         stopped = [name for name in plane.hosts if plane.surveyed(name).pending_restarts]
         if run.mode == "abort":

@@ -18,17 +18,13 @@ import pytest
 
 from requorum.engine.host import Host
 from requorum.engine.run import Run
+from requorum.plugin.fixtures import OF_A_HOST, OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
 from requorum.remote.step_local import own_step
 from requorum.threads import start_daemon
 
-_OF_A_HOST = frozenset({"host", "etcd", "client", "former"})
-"""The fixtures that are made from the run and a host's name."""
-_OF_THE_RUN = frozenset(
-    {"cluster", "v2", "authority", "masters", "control_plane", "flannel", "ansible", "former_clients"}
-)
-"""The fixtures that are made from the run alone."""
+_OF_A_HOST = frozenset({"host", *OF_A_HOST})
 _KNOWN_PLUGINS = ("_pytest", "requorum", "xdist", "allure_pytest")
 """The packages whose setup hooks do nothing for an item without marks."""
 
@@ -101,7 +97,7 @@ def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
         item.obj is first.obj
         and site_of(item) is None
         and not any(item.iter_markers())
-        and set(item.fixturenames) <= {"request", "target", *_OF_A_HOST, *_OF_THE_RUN}
+        and set(item.fixturenames) <= {"request", "target", *_OF_A_HOST, *OF_THE_RUN}
         and "request" not in inspect.signature(item.obj).parameters
         and ("host" not in first.funcargs or isinstance(first.funcargs["host"], Host))
     )

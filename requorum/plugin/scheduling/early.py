@@ -60,8 +60,7 @@ def import_runbook(config: pytest.Config) -> list[ModuleType]:
 
 
 def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[..., None], list[str]]]:
-    modules = import_runbook(config)
-    functions = [one for module in modules for name, one in vars(module).items() if name.startswith("test_")]
+    functions = [one for file in import_runbook(config) for name, one in vars(file).items() if name.startswith("test_")]
     first_site = min((step.number for step in run.local_state.get(SiteSteps) or ()), default=float("inf"))
     for function in sorted(functions, key=lambda one: getattr(one, ATTRIBUTE).number):
         step: Step = getattr(function, ATTRIBUTE)

@@ -29,7 +29,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.problems import Problem
-from requorum.procedures.quota import rules
+from requorum.procedures.quota import operations, rules
 from requorum.procedures.quota.facts import measure_usage, read_compact_revision
 from requorum.procedures.repair import Repair
 from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
@@ -227,8 +227,6 @@ class RaiseQuota(Repair):
     def _why_not_editable(self, facts: HostFacts) -> str:
         if has_quota_flag(facts) and configured_quota(facts) < self.quota:
             return f"a flag on etcd's command line overrides {facts.conf.path}."
-        from requorum.procedures.quota import operations
-
         try:
             operations.raise_quota(facts, self.quota)
         except MissingFactError as error:

@@ -1,7 +1,4 @@
-"""The restore: start a new cluster on every host from the snapshot that `--restore` names.
-
-Every run consults this procedure. Whatever finds or reads a snapshot is imported on use, so that other runs do not pay for it.
-"""
+"""The restore: start a new cluster on every host from the snapshot that `--restore` names."""
 
 from __future__ import annotations
 
@@ -38,7 +35,7 @@ from requorum.procedures.restore.rules import diagnose_restore
 from requorum.procedures.restore.snapshots.found import describe_found, with_remedy, without_call_for_snapshot
 from requorum.rescued import UNCERTAIN_KEYS
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # Every run consults this procedure, so whatever finds or reads a snapshot is imported on use.
     from requorum.procedures.restore.salvage.replayer import Replayer
     from requorum.procedures.restore.snapshots.source import SnapshotSource
 
