@@ -31,6 +31,7 @@ from tests.rehearsal.runbook_runs import (
     broken_name,
     command,
     environment,
+    folders,
     for_saboteur,
     keep,
     left_behind,
@@ -213,12 +214,18 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
         _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
     _assert_rerun_succeeded(first, again, point, how)
-    assert re.search("^verdict +lost", first.stdout + again.output, re.MULTILINE), "the lab had not lost its quorum"
+    _assert_quorum_was_lost([again.journal, *(one / "journal.jsonl" for one in folders(lab, reports))])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     if point.bumps:
         assert_bumped_once(lab, writes)
     return timing
+
+
+def _assert_quorum_was_lost(journals: list[Path]) -> None:
+    """Assert that a run gave the verdict `lost`. If an emptied host had rejoined, the round would need no forced start."""
+    text = "".join(path.read_text(encoding="utf-8", errors="replace") for path in journals)
+    assert "lost" in re.findall(r'"kind":"verdict","verdict":"(\w+)"', text), "the lab had not lost its quorum"
 
 
 def assert_bumped_once(lab: Lab, writes: list[Write]) -> None:
