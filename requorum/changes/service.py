@@ -33,15 +33,20 @@ DROP_INS = "/run/systemd/system"
 CLOSE_STALLED = r"""
 close_stalled() {  # closes each etcd connection with a retransmission that is still unacknowledged
   local state received sent from to rest
-  ss -tnpo 2>/dev/null | while read -r state received sent from to rest; do
+  while read -r state received sent from to rest; do
     case $rest in
-      *'"etcd"'*'timer:(on,'*',0)'*) ;;
+      *'"etcd"'*'timer:(on,'*',0)'*)
+        # A new dial to a peer that has stalled before would cost another second.
+        case "$state${stalled_peers-} " in
+          SYN-SENT*" ${to%:*} "*) ss -Ktn src "$from" dst "$to" >/dev/null 2>&1;;
+        esac;;
       *'"etcd"'*'timer:(on,'*)
+        stalled_peers="${stalled_peers-} ${to%:*}"
         # ss lists what it closed. Unanswered dials (SYN-SENT) recur, so are not reported.
         ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] &&
           echo "closed stalled connection: $from $to";;
     esac
-  done
+  done < <(ss -tnpo 2>/dev/null)
 }
 """
 """Shell: needs ss and Linux 4.5 or later with INET_DIAG_DESTROY. Otherwise it does nothing, and etcd gets killed."""

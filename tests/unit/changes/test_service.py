@@ -254,12 +254,16 @@ ESTAB    0 0    10.0.0.1:35316 10.0.0.1:2379  users:(("etcd",pid=26,fd=24)) time
 ESTAB    0 126  10.0.0.1:50866 10.0.0.2:2380  users:(("etcd",pid=26,fd=21)) timer:(on,4.472ms,5)
 ESTAB    0 90   10.0.0.1:50868 10.0.0.3:2380  users:(("etcd",pid=26,fd=22)) timer:(on,190ms,0)
 SYN-SENT 0 1    10.0.0.1:44860 10.0.0.3:2380  users:(("etcd",pid=26,fd=23)) timer:(on,704ms,2)
+SYN-SENT 0 1    10.0.0.1:44862 10.0.0.2:2380  users:(("etcd",pid=26,fd=24)) timer:(on,704ms,0)
+SYN-SENT 0 1    10.0.0.1:44864 10.0.0.22:2380 users:(("etcd",pid=26,fd=25)) timer:(on,704ms,0)
+ESTAB    0 90   10.0.0.1:50870 10.0.0.2:2380  users:(("etcd",pid=26,fd=26)) timer:(on,190ms,0)
 ESTAB    0 2086 [::1]:2380     [::2]:46716    users:(("etcd",pid=26,fd=16)) timer:(on,888ms,10)
 ESTAB    0 44   10.0.0.1:22    10.0.0.9:37772 users:(("sshd",pid=52,fd=4)) timer:(on,888ms,7)
 FIN-WAIT-1 0 25 10.0.0.1:57810 10.0.0.3:2380  timer:(on,5.496ms,5)"""
 STALLED = [
     "src 10.0.0.1:50866 dst 10.0.0.2:2380",
     "src 10.0.0.1:44860 dst 10.0.0.3:2380",
+    "src 10.0.0.1:44862 dst 10.0.0.2:2380",
     "src [::1]:2380 dst [::2]:46716",
 ]
 
