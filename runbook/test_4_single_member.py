@@ -61,6 +61,7 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
         require(check_verdict(diagnosis, Verdict.LOST, survivor=host.name))
     with precondition("no host has come back since the survey", otherwise="Rerun. The new run fences that host first."):
         assert diagnosis.others == cluster.diagnosis.others
+    begin_probe(cluster)
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
         otherwise=f"Check etcd's log and the free disk space on the host:\n{host.etcd.log_command}\ndf -h\n"

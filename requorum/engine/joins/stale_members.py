@@ -81,7 +81,10 @@ class _LongProbes(dict[float, Future[list[str]]]):
 
 
 def begin_probe(cluster: Cluster) -> None:
-    """Begin the long probe of `check_none_returned` now, if the wait is shortened. It must still be running then."""
+    """Begin a long probe for `check_none_returned` now, if an earlier run has shortened the wait.
+
+    That check uses the oldest probe that is still running, or begins its own. So call this before each slow piece of work.
+    """
     run = cluster.run
     if run.changes and any(silence.relied_on for one in run.diallers.values() if (silence := one.silence)):
         _begin_long_probe(run, cluster.reached)
