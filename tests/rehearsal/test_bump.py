@@ -49,7 +49,8 @@ def watch(lab: Lab, host: str, since: int) -> str:
     where, paths = lab.host(host), lab.host(host).certificates
     assert paths is not None
     access = f"--endpoints {where.client_url} --cacert {paths.ca} --cert {paths.peer} --key {paths.peer_key}"
-    return lab.run(host, f"timeout 3 etcdctl {access} watch --prefix /registry/ --rev {since + 1} 2>&1; true").stdout
+    command = f"ETCDCTL_API=3 timeout 3 etcdctl {access} watch --prefix /registry/ --rev {since + 1}"
+    return lab.run(host, f"{command} 2>&1; true").stdout
 
 
 def lose_ahead_of_survivor(lab: Lab) -> int:
