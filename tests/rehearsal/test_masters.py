@@ -121,7 +121,7 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
     assert_masters_serve(lab, list(lab.hosts), expected, "after")
     assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
     journal = done.journal.read_text(encoding="utf-8")
-    assert "bindPassword" in journal
+    assert "not-a-real-password" in lab.run(explicit, "cat /etc/origin/master/master-config.yaml").stdout
     assert "not-a-real-password" not in journal
 
     checked = run(lab, "checks/")
