@@ -18,6 +18,7 @@ from requorum.api import (
     check_copy_complete,
     check_copy_intact,
     check_image_version,
+    check_quorum_still_lost,
     copy_data,
     discard_advice,
     host_binary_note,
@@ -78,14 +79,17 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))
-    with postcondition(
-        "the copied database is readable and has a plausible revision", otherwise=discard_advice(backup)
-    ):
+    copied, newest = 0, newest_revision(host, cluster)
+    with postcondition("the copied database is readable", otherwise=discard_advice(backup)):
         if surveyed:
             copied = read_revision(host, cluster, cluster.backup.database(host.facts))
-            assert 0 < copied <= newest_revision(host, cluster), (
-                f"The copy is at revision {copied}. The survey read {surveyed}."
-            )
+    found = f"The copy is at revision {copied}. The survey read {surveyed}."
+    with postcondition("no quorum has returned and taken writes since the survey"):
+        if copied > newest:
+            require(check_quorum_still_lost(cluster, found))
+    with postcondition("the copy has a plausible revision", otherwise=discard_advice(backup)):
+        if surveyed:
+            assert 0 < copied <= newest, found
             record_backup(backup, None, f"revision {copied}")
 
 

@@ -156,6 +156,26 @@ def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
 
 
 @pytest.mark.full
+def test_writes_before_the_backup_are_not_blamed_on_the_disk(lab3: Lab, tmp_path: Path) -> None:
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
+
+    def back() -> None:
+        lab3.boot(*LOST)
+        lab3.wait_healthy()
+        lab3.etcdctl(SURVIVOR, "put /after-the-survey value")
+        lab3.etcdctl(SURVIVOR, "defrag")  # This commits the write to the database file.
+
+    at = f"test_back_up_data[{SURVIVOR}.example.com] change 1"
+    done = run_with_pause(lab3, at, back, tmp_path / "meet", inventory=inventory)
+    assert_refuses_to_force(done, "no quorum has returned", "The survey read", "The verdict is now")
+    assert "Check the disk" not in done.flat
+    again = run(lab3, inventory=inventory)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished")
+    assert_never_forced(again)
+    assert_not_forced(lab3, writes)
+
+
+@pytest.mark.full
 def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     """The survivor is already stopped. One returning host is enough for a quorum with it."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)

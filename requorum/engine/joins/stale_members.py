@@ -150,13 +150,16 @@ def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequ
     return signs or [f"{name} has responded to SSH." for name in returned if not _is_reprovisioned(name, run.surveyor)]
 
 
-def check_quorum_still_lost(cluster: Cluster) -> list[Problem]:
-    """Return a problem if the verdict is no longer `lost`. Surveys again only if some host was unreachable."""
+def check_quorum_still_lost(cluster: Cluster, *signs: str) -> list[Problem]:
+    """Return a problem if the verdict is no longer `lost`.
+
+    Surveys again only if some host was unreachable, or if `signs` name a reason for doubt.
+    """
     cluster.run.defer_if_assumed()
-    if not _unreachable_hosts(cluster.run):
+    if not signs and not _unreachable_hosts(cluster.run):
         return []
     diagnosis = cluster.diagnose_again()
-    return [] if diagnosis.verdict is Verdict.LOST else [_verdict_changed(diagnosis)]
+    return [] if diagnosis.verdict is Verdict.LOST else [_verdict_changed(diagnosis, signs)]
 
 
 def check_no_data_returned(cluster: Cluster) -> list[Problem]:
