@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -56,13 +57,13 @@ MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
 AS_JSON = "import json, sys, yaml; print(json.dumps(yaml.safe_load(sys.stdin)))"
 TO_FLOW_STYLE = f"text=$(python3 -c '{AS_JSON}' < {MANIFEST}) && echo \"$text\" > {MANIFEST}"
 SLOW_START = """#!/bin/bash
-if [[ $* == *k8s_etcd_* ]]; then
-  touch /run/start-begun
-  until [ -e /run/start-allowed ]; do sleep 0.1; done
-fi
-exec /usr/bin/systemd-run "$@"
+[[ $* == *k8s_etcd_* ]] || exec /usr/bin/systemd-run "$@"
+touch /run/start-begun
+until [ -e /run/start-allowed ]; do sleep 0.1; done
+/usr/bin/systemd-run "$@" || exit
+while systemctl -q is-active holder; do sleep 0.1; done
 """
-"""A `systemd-run` that holds up the fake node service in the middle of starting etcd's container."""
+"""A `systemd-run` that holds up the fake node service before it starts etcd's container, and before it can stop it again."""
 full = pytest.mark.full
 each_runtime = pytest.mark.parametrize("runtime", RUNTIMES)
 
@@ -260,22 +261,25 @@ def test_pod_that_starts_long_after_its_fence_does_not_stop_the_run(labs: Labs, 
     def on_emptied(command: str) -> None:
         in_parallel(lambda host: lab.run(host, command), emptied)
 
+    set_times(lab, *emptied, backoff_first=1, backoff_most=1)
     for host in emptied:
         lab.run(host, "install /dev/stdin /usr/local/bin/systemd-run", stdin=SLOW_START)
-    set_times(lab, *emptied, backoff_first=1, backoff_most=1)
     on_emptied("until [ -e /run/start-begun ]; do sleep 0.1; done")
 
     def finish_the_starts() -> None:  # etcd waits for the lock on its database, so the run is sure to see it
         database = f"{lab.record.spec.data_dir_of(emptied[0])}/member/snap/db"
         on_emptied(f"systemd-run --unit=holder flock {database} sh -c 'touch /run/start-allowed; sleep infinity'")
-        wait.until(lambda: all(is_etcd_running(lab, host) for host in emptied), "etcd is back", 60)
+        for host in emptied:
+            wait.until(partial(is_etcd_running, lab, host), f"etcd is back on {host.short}", 60)
 
     with ThreadPoolExecutor(max_workers=1) as pool:
         point = f"test_remove_survivor_probe[{survivor.name}] read 1"
         running = pool.submit(run_with_pause, lab, point, finish_the_starts, tmp_path)
         wait.until(lambda: running.done() or (tmp_path / "ended").exists(), "step 23 has seen etcd", 300)
         on_emptied("systemctl stop holder || true")
-    assert_recovered(lab, running.result(), writes, before)
+    done = running.result()
+    assert_recovered(lab, done, writes, before)
+    assert '"kind":"wait-began","step":"test_remove_survivor_probe[' in done.journal.read_text(encoding="utf-8")
 
 
 @full
