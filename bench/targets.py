@@ -61,7 +61,8 @@ def _limits(size: Size, case: str) -> dict[str, float]:
     if case == BUMP:
         return {"without_writes": 1.2, "seconds": 1.7}
     without_writes = (0.9, 0.8, 0.6)[bisect((LARGE, VERY_LARGE), size.bytes)]
-    return {"without_writes": without_writes, "seconds": 1.4, "etcd_memory": 1.2, "etcd_memory_serving": 1.2}
+    limits = {"without_writes": without_writes, "seconds": 1.4, "etcd_memory": 1.2, "etcd_memory_serving": 1.2}
+    return limits if is_large(size) else {**limits, "first_write": 1.5}
 
 
 def figures(size: Size, rounds: Sequence[Round[RecoveryLeg]], case: str = EMPTY) -> list[Figure]:
