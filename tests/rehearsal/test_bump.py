@@ -221,8 +221,10 @@ def test_authentication_that_only_the_wal_enables(labs: Labs, tmp_path: Path) ->
     lab.run(SURVIVOR, f"pkill -STOP -x etcd && cp {database} /root/db; pkill -CONT -x etcd")
     users.enable_auth(lab)
     lab.etcdctl(SURVIVOR, "put alone/committed x")
-    lab.run(SURVIVOR, f"systemctl stop etcd && cp /root/db {database}")
     lab.break_hosts(LOST, "destroyed")
+    for host in (*LOST, SURVIVOR):  # Without the survivor, running emptied hosts would bootstrap a new cluster.
+        lab.run(host, "systemctl stop etcd")
+    lab.run(SURVIVOR, f"cp /root/db {database}")
     refused(lab, "lost", ["etcd authentication is enabled", "is not a user with the role root"])
 
     pki.make_certificate(lab.secrets / "ca", tmp_path / "admin", 9001, "root", "", "clientAuth")
