@@ -1,6 +1,6 @@
 """Record how long a run has waited for unreachable hosts, so that the next run need not wait as long again.
 
-Only the latest run's journal is read. It names the run that waited the full timeout, so a short wait renews nothing.
+Only the latest run's journal is read. It names the run that found the host unreachable, so a short wait renews nothing.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from requorum.remote.dialler import TIMEOUT_SECONDS
 from requorum.threads import start_daemon
 
 RECENT = timedelta(minutes=10)
-"""For how long after its start a run's full wait counts."""
+"""For how long after its start a run's finding counts."""
 READ_SECONDS = 1.0
 
 
@@ -28,21 +28,24 @@ def record_waits(run: Run) -> None:
     has_sign = any(facts.listening_peer_urls for facts in run.reached.values())
     for name, dialler in run.diallers.items():
         if silence := dialler.silence:
-            by = "" if has_sign else run.name if silence.seconds >= TIMEOUT_SECONDS else silence.relied_on
+            # If no host was reached, a missing route may be a fault of the control node's own network.
+            has_no_route = silence.has_failed_dial and bool(run.reached) and not silence.relied_on
+            is_found = has_no_route or silence.seconds >= TIMEOUT_SECONDS
+            by = "" if has_sign else run.name if is_found else silence.relied_on
             run.journal.add(HostAwaited(run.step, name, dialler.address, round(silence.seconds, 1), by))
 
 
 def recall_waits(run: Run) -> None:
     """Shorten the wait for each host that a recent run has waited for in vain, at the same address."""
     with suppress(Exception):  # Whatever is wrong with the earlier runs, or if their disk hangs, the wait stays long.
-        for found in start_daemon(_read_full_waits, run.folder).result(READ_SECONDS):
+        for found in start_daemon(_read_findings, run.folder).result(READ_SECONDS):
             if found.host in run.diallers and run.diallers[found.host].address == found.address != "":
-                run.diallers[found.host].rely_on(found.full_wait_by)
+                run.diallers[found.host].rely_on(found.found_by)
                 run.surveyor.probed_earlier.add(found.host)
 
 
-def _read_full_waits(own: Path) -> list[HostAwaited]:
-    """Return the recent full waits with which the latest other run has ended, if it ran on this machine."""
+def _read_findings(own: Path) -> list[HostAwaited]:
+    """Return the recent findings with which the latest other run has ended, if it ran on this machine."""
     now = datetime.now(timezone.utc)
     oldest, newest = (now - RECENT).strftime(NAME_FORMAT), now.strftime(NAME_FORMAT)
     latest = max((name for name in os.listdir(own.parent) if name[:8].isdigit() and name != own.name), default="")
@@ -54,4 +57,4 @@ def _read_full_waits(own: Path) -> list[HostAwaited]:
     if not (isinstance(first, RunRecord) and (first.run, first.cluster, first.machine) == expected):
         return []
     waits = [one for one in records if isinstance(one, HostAwaited) and not one.step and isinstance(last, Ended)]
-    return [one for one in waits if oldest <= one.full_wait_by <= latest]
+    return [one for one in waits if oldest <= one.found_by <= latest]

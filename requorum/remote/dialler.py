@@ -3,7 +3,7 @@
 No dial is cut short: each has the full timeout, and its answer counts whenever it arrives. Only the caller stops
 waiting. Before it does, a new dial must have gone unanswered, so that it never acts on an old result.
 
-If an earlier run has waited the full timeout, the wait is shorter, and the port is tried more often. Any answer from
+If an earlier run has found the host unreachable, the wait is shorter, and the port is tried more often. Any answer from
 that port restores the full timeout.
 """
 
@@ -41,7 +41,9 @@ class Silence:
     seconds: float
     error: UnreachableError
     relied_on: str = ""
-    """The earlier run that has waited the full timeout; empty if this run has to."""
+    """The earlier run that has found the host unreachable; empty if this run has to wait the full timeout."""
+    has_failed_dial: bool = False
+    """A dial has run to its end: it timed out, or the network reported that there is no route to the host."""
 
 
 @dataclass(eq=False, slots=True)
@@ -65,6 +67,7 @@ class Dialler:
         self._error = earlier.error if earlier else None
         self._earlier_seconds = earlier.seconds if earlier else 0.0
         self._relied_on = earlier.relied_on if earlier else ""
+        self._has_failed_dial = bool(earlier and earlier.has_failed_dial)
         self._since: float | None = None
         self._last_ended = time.monotonic()
         self._has_responded = self._is_closed = self._is_watching = self._is_trying = False
@@ -80,7 +83,7 @@ class Dialler:
             if self._has_responded or self._error is None:
                 return None
             own = 0.0 if self._since is None else time.monotonic() - self._since
-            return Silence(self._earlier_seconds + own, self._error, self._relied_on)
+            return Silence(self._earlier_seconds + own, self._error, self._relied_on, self._has_failed_dial)
 
     @property
     def handover(self) -> Silence | None:
@@ -96,7 +99,7 @@ class Dialler:
         return "" if endpoint.jumps or endpoint.proxy_command else f"{endpoint.address} port {endpoint.port}"
 
     def rely_on(self, run: str) -> None:
-        """Shorten the wait, because that run has waited the full timeout at `address`. Call this before the first dial."""
+        """Shorten the wait, because that run has found the host unreachable at `address`. Call this before the first dial."""
         self._relied_on = run
 
     def open(self) -> SshConnection:
@@ -127,7 +130,7 @@ class Dialler:
             if self._relied_on and self._first in self._dials:
                 self.wait_out()
                 if self._relied_on:
-                    waited = f"in {SHORT_SECONDS:g} s, nor in {self._seconds:g} s during run {self._relied_on}"
+                    waited = f"in {SHORT_SECONDS:g} s, nor during run {self._relied_on}"
                     self._error = no_response(resolve(self._host), resolve(self._host), waited)
                     return
             self._changed.wait_for(lambda: self._has_responded or self._first not in self._dials)
@@ -235,7 +238,7 @@ class Dialler:
             if not isinstance(result, UnreachableError) or isinstance(result, LoginRefusedError):
                 self._note_response(is_alive=True)
             elif dial.waiting:
-                self._error = result
+                self._error, self._has_failed_dial = result, True
             else:  # a closed port, for example
                 self._note_response(is_alive=False)
             self._changed.notify_all()

@@ -218,7 +218,7 @@ def test_a_host_responds_during_a_shortened_wait(lab3: Lab, tmp_path: Path, work
     refusal = run(lab3, "-n", workers)
     assert_outcome(refusal, exit=6, outcome="refused", verdict="unproven", says=["port 22 in 10 s)"])
     plan = run(lab3, "--plan", inventory=inventory)
-    assert f"in 3 s, nor in 10 s during run {refusal.journal.parent.name}" in plan.journal.read_text(encoding="utf-8")
+    assert f"in 3 s, nor during run {refusal.journal.parent.name}" in plan.journal.read_text(encoding="utf-8")
     assert any(isinstance(entry.record, HostAwaited) for entry in Journal(plan.journal).entries())
     with pause_at(f"{FORCE} read 1", lambda: remove_firewall(lab3, LOST[0]), tmp_path / "meet") as beside:
         done = run(lab3, "-p", "saboteur", "-n", workers, inventory=inventory, beside=beside)

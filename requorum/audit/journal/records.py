@@ -363,8 +363,8 @@ class HostAwaited:
     address: str
     """With the port. It is empty for a host behind a gateway."""
     seconds: float
-    full_wait_by: str
-    """The run that has waited the full timeout: this one or an earlier one. It is empty if there is none to rely on."""
+    found_by: str
+    """The run that has found the host unreachable: this one or an earlier one. It is empty if there is none to rely on."""
 
 
 @dataclass(frozen=True)

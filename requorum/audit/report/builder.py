@@ -75,7 +75,7 @@ class _Step:
             case records.Noted():
                 events.append(NoteReport(entry.at, record.host, record.text, record.topic))
             case records.HostAwaited():
-                full = f" Run {record.full_wait_by} waited the full timeout." if record.full_wait_by else ""
+                full = f" Run {record.found_by} found it unreachable." if record.found_by else ""
                 text = f"{record.host} has not responded to SSH for {record.seconds:.1f} s of this run.{full}"
                 events.append(NoteReport(entry.at, record.host, text, ""))
             case records.Attached():

@@ -121,7 +121,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
 
 
 def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequence[HostFacts]) -> list[str]:
-    """Probe so that the probes end together with the timeout.
+    """Probe etcd's ports and SSH until the wait is over.
 
     A long probe finds a host on a slow link. A brief one at its end finds a host that has only just come back.
     """

@@ -5,6 +5,7 @@ The sockets and sshd are real. A dead host is a port whose backlog is full, so t
 
 from __future__ import annotations
 
+import errno
 import pickle
 import select
 import socket
@@ -87,7 +88,7 @@ def test_the_wait_is_short_and_says_so(dialler: Dialler) -> None:
     dialler.hand_over_to_survey()
     assert dialler.silence
     assert SHORT <= dialler.silence.seconds < 60
-    assert dialler.silence.error.found.endswith("in 0.6 s, nor in 600 s during run EARLIER")
+    assert dialler.silence.error.found.endswith("in 0.6 s, nor during run EARLIER")
 
 
 @pytest.mark.parametrize("wait", [Dialler.wait_out, Dialler.hand_over_to_survey])
@@ -176,10 +177,10 @@ def damage(path: Path) -> None:
 UNUSABLE = {
     "no run": lambda write: None,
     "too old": lambda write: write(named(11), {}),
-    "relies on one that is too old": lambda write: write(named(1), {"full_wait_by": named(11)}),
+    "relies on one that is too old": lambda write: write(named(1), {"found_by": named(11)}),
     "in the future": lambda write: write(named(-1), {}),
-    "relies on a later run": lambda write: write(named(2), {"full_wait_by": named(-1)}),
-    "no full wait": lambda write: write(named(1), {"full_wait_by": ""}),
+    "relies on a later run": lambda write: write(named(2), {"found_by": named(-1)}),
+    "no full wait": lambda write: write(named(1), {"found_by": ""}),
     "another port": lambda write: write(named(1), {"address": "127.0.0.1 port 1"}),
     "another host": lambda write: write(named(1), {"host": "other"}),
     "another cluster": lambda write: write(named(1), {}, cluster="test"),
@@ -213,6 +214,26 @@ def test_behind_a_jump_host_the_wait_stays_long(
     write_run(tmp_path, dead, named(1), address)
     host = replace(dead.host, ssh=replace(dead.host.ssh, jump_host=f"127.0.0.1:{sshd.port}"))
     assert relied_on(tmp_path, host, monkeypatch) == []
+
+
+@pytest.mark.parametrize("reaches_another", [True, False])
+def test_a_missing_route_counts_if_another_host_was_reached(
+    dead: DeadHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reaches_another: bool
+) -> None:
+    """Loopback always has a route, so this error is a fake."""
+
+    def no_route(*_: object, **__: object) -> socket.socket:
+        raise OSError(errno.EHOSTUNREACH, "No route to host")
+
+    monkeypatch.setattr(socket, "create_connection", no_route)
+    with closing(new_run(tmp_path, dead.host, name := named(1))) as run:
+        run.begin()
+        with pytest.raises(UnreachableError):
+            run.remotes[dead.host.name].connect()
+        run.survey = {"other": leaderless(0)} if reaches_another else {}
+        waits.record_waits(run)
+        run.journal.add(ENDED)
+    assert relied_on(tmp_path, dead.host, monkeypatch) == ([name] if reaches_another else [])
 
 
 @pytest.mark.parametrize("listens", [False, True])
