@@ -392,6 +392,7 @@ class Controller(StepRunner):
     def _end(self, final: Diagnosis | None, *, refused: str = "", status: int = 0) -> int:
         """Write the last record and the reports, and seal the run. Return the exit code."""
         signals.ignore()
+        self.run.journal.refuse_other_threads()  # A late record, of a probe for example, would break the seal.
         self._has_ended = True
         stopped = self._stopped or bool(self._cut_short)
         self._final = final
