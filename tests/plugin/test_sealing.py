@@ -95,6 +95,32 @@ def test_a_key_that_fails_at_the_end_leaves_an_unsigned_seal(
     assert "failed. ssh-keygen did not sign" in (directory_of(project) / "report.html").read_text()
 
 
+LATE_RECORD = """
+from concurrent.futures import ThreadPoolExecutor
+from requorum.audit.journal.records import Noted
+from requorum.plugin import evidence
+
+finish, write_seal = evidence.Evidence.finish, evidence.write_seal
+
+def finish_with_late_record(self, ended):
+    def write_seal_later(*arguments, **options):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(self._run.journal.add, Noted("", "", "late"))
+        return write_seal(*arguments, **options)
+
+    evidence.write_seal = write_seal_later
+    finish(self, ended)
+
+evidence.Evidence.finish = finish_with_late_record
+"""
+
+
+def test_a_thread_that_outlives_its_step_cannot_break_the_seal(project: Project) -> None:
+    with (project.folder / "conftest.py").open("a") as conftest:
+        conftest.write(LATE_RECORD)
+    assert_sealed(project, project.run())
+
+
 def test_a_full_disk_leaves_the_exit_code(project: Project) -> None:
     break_function(project, "evidence", "write_seal", "OSError(28, 'No space left on device')")
     project.run().assert_output(0, "This run is NOT sealed", "No space left on device")
