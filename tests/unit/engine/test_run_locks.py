@@ -140,7 +140,8 @@ def test_verdict_is_journaled_with_its_problem_codes(tmp_path: Path) -> None:
 
 
 def test_workers_get_the_platforms_and_make_their_own_surveyors(tmp_path: Path) -> None:
-    run = Run("recovery", inventory(), tmp_path, "r3", "eve@desk", 1, (), platforms=platforms_for(inventory()))
+    site = replace(inventory(), ansible_inventory=tmp_path / "hosts")
+    run = Run("recovery", site, tmp_path, "r3", "eve@desk", 1, (), platforms=platforms_for(site))
     copy = pickle.loads(pickle.dumps(run))
     for surveyor in (copy.surveyor, copy.client_host_surveyor):
         assert [platform.name for platform in surveyor.platforms] == ["master", "kubernetes", "flannel", "ansible"]

@@ -49,7 +49,7 @@ class OfflineSurveyor(Scripted):
     def _with_listening_peers(self, reached: Mapping[str, HostFacts], seconds: float) -> dict[str, HostFacts]:
         return {}
 
-    def with_data(self, facts: HostFacts) -> HostFacts:
+    def with_data(self, facts: HostFacts, *, may_have_ended: bool = True) -> HostFacts:
         return facts
 
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
