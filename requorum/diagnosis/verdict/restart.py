@@ -83,7 +83,10 @@ def plan_restart(outage: Outage) -> Restart | None:
     if hosts.inventory.decisions.survivor and len(members) - sum(map(has_start_failed, in_order)) < outage.quorum:
         return None
     unknown = outage.having(MemberState.UNKNOWN)
-    staying = {*kept, *(voter.member.id for voter in unknown)}
+    ahead = _find_later_commits(hosts, keeping)
+    learners = {id_: name for id_, name in _find_learners(hosts, listed).items() if name not in ahead}
+    keeping |= set(learners.values())
+    staying = {*kept, *learners, *(voter.member.id for voter in unknown)}
     removals = tuple(member for member in listed.members if member.id not in staying)
     others = {facts.name for facts in hosts.reached} - keeping
     joiners = {name for name in others if may_join(inventory, name)} | (keeping - members)
@@ -93,7 +96,6 @@ def plan_restart(outage: Outage) -> Restart | None:
     if removals or joiners or not _are_down(unknown, outage.survey):
         problems += [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
     survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == inventory.etcd.survivor))
-    ahead = _find_later_commits(hosts, keeping)
     problems += [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
     loss = lines(*(f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()))
     loss = lines(loss, _describe_copies(in_order, outage.quorum)) or NO_LOSS
@@ -238,15 +240,31 @@ def _has_named_data(hosts: Hosts, members: set[str]) -> bool:
 
 
 def _find_startable(outage: Outage) -> dict[int, HostFacts]:
-    hosts, listed = outage.hosts, MemberList(0, tuple(outage.newest.members))
+    listed = MemberList(0, tuple(outage.newest.members))
     return {
-        voter.member.id: facts
+        voter.member.id: voter.facts
         for voter in outage.having(MemberState.INTACT)
-        if (facts := voter.facts)
-        and expected_host(voter.member, hosts.inventory) in ("", facts.name)
-        and can_follow(facts, voter.member, listed, written=True)
-        and not has_crashed_again(facts)
+        if voter.facts and _can_continue(voter.facts, voter.member, listed, outage.hosts)
     }
+
+
+def _find_learners(hosts: Hosts, listed: MemberList) -> dict[int, str]:
+    """Return the hosts of the learners that keep their data. They count for no quorum, and are promoted as joiners."""
+    sound = {one.name for one in hosts.candidates if not one.fault and may_join(hosts.inventory, one.name)}
+    return {
+        member.id: facts.name
+        for member in listed.members
+        for facts in hosts.current
+        if member.is_learner and facts.name in sound and _can_continue(facts, member, listed, hosts)
+    }
+
+
+def _can_continue(facts: HostFacts, member: Member, listed: MemberList, hosts: Hosts) -> bool:
+    return (
+        expected_host(member, hosts.inventory) in ("", facts.name)
+        and can_follow(facts, member, listed, written=True)
+        and not has_crashed_again(facts)
+    )
 
 
 def _is_force_confirmed(outage: Outage) -> bool:

@@ -63,6 +63,20 @@ def test_newest_wal_starts_first_and_the_emptied_member_is_replaced() -> None:
     assert [member.id for member in found.removals] == [node(2)]
 
 
+def test_learner_keeps_its_data_and_is_promoted() -> None:
+    listed = members(0, 1, 2, learners=[2])
+    found = diagnosed(*(stopped(n, data(n, listed)) for n in range(3)))
+    assert (found.acts, found.members, found.joiners) == (True, names(0, 1), names(2))
+    assert (found.others, found.removals) == ((), ())
+
+
+def test_emptied_learner_is_replaced() -> None:
+    listed = members(0, 1, 2, learners=[2])
+    found = diagnosed(stopped(0, data(0, listed)), stopped(1, data(1, listed)), emptied(2))
+    assert found.others == found.joiners == names(2)
+    assert [member.id for member in found.removals] == [node(2)]
+
+
 def test_only_member_is_started() -> None:
     found = diagnosed(stopped(0, data(0, members(0))))
     assert (found.acts, found.to_start) == (True, names(0))
