@@ -29,6 +29,14 @@ look_up() {  # resolves a name with the files that process $pid sees
       exec getent ahosts "$1"' $etc "$1"
   fi 2>/dev/null | awk '!seen[$1]++ && ++count <= 4 {print $1}'
 }
+until_status() {  # reads the process ID of a client, prints its output, and ends it at the status line
+  local client line
+  read -r client
+  while IFS= read -r line || [ -n "$line" ]; do
+    printf '%s\n' "$line"
+    [[ $line != *HTTP/1.* ]] || { kill $client; return; }  # etcd keeps a peer connection open for 5 s after its response.
+  done
+}
 ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, and prints the outcome and its reason
   local at=${1#*://} host port addresses address said code tls=() verify=-verify_ip request='GET /version HTTP/1.0\r\n\r\n'
   at=${at%%/*}; port=${at##*:}; host=${at%:*}; host=${host//[][]/}; addresses=$host
@@ -59,8 +67,11 @@ ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, 
     fi
     [ -z "$3" ] || tls+=("${identity[@]}")
     [[ $address != *:* ]] || address=[$address]
-    said=$(printf "$request" | timeout $limit "${inside[@]}" openssl s_client -quiet -connect "$address:$port" "${tls[@]}" \
-      2>&1 3< <($trusted "${2:-/dev/null}" 2>/dev/null))
+    said=$(exec 2>/dev/null 3< <($trusted "${2:-/dev/null}" 2>/dev/null)
+      printf "$request" | {
+        echo $BASHPID; exec timeout $limit "${inside[@]}" openssl s_client -quiet -connect "$address:$port" "${tls[@]}" 2>&1
+      } | until_status
+      exit ${PIPESTATUS[1]})
   else
     said=$(timeout $limit "${inside[@]}" bash -c 'exec 3<> "/dev/tcp/$0/$1" && printf "$2" >&3 && head -c 12 <&3' \
       "$address" "$port" "$request" 2>&1)

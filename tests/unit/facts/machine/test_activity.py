@@ -22,6 +22,15 @@ PROCESS = Process(1, 0, ("etcd",), {})
 LISTEN = "import socket\ns = socket.create_server(('127.0.0.1', 0))\nprint(s.getsockname()[1], flush=True)\n"
 ANSWER = "while True:\n c = s.accept()[0]\n c.recv(4096) and c.send(b'HTTP/1.0 200 OK\\r\\n\\r\\n')\n c.close()"
 LOAD = "import time\nwhile True: open('/dev/zero', 'rb').read(1 << 20); time.sleep(0.1)"
+KEEP_OPEN = """
+import signal, ssl
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain('{pem}')
+s.accept()[0].close()  # the probe of the port
+c = context.wrap_socket(s.accept()[0], server_side=True)
+c.recv(4096) and c.send(b'{response}\\r\\n')
+signal.pause()
+"""
 
 
 @contextmanager
@@ -81,6 +90,16 @@ def test_each_outcome_of_a_request() -> None:
         targets = [("b", one) for one in expected]
         links = peers.parse(output_of(peers.command(settings, 0, targets)), "a", targets)
     assert {link.url: link.outcome for link in links} == expected
+
+
+@pytest.mark.parametrize(("response", "limit", "outcome"), [("HTTP/1.0 200 OK", 600, "ANSWERED"), ("", 1, "SILENT")])
+def test_request_over_tls_ends_at_the_status_line(response: str, limit: int, outcome: str, tmp_path: Path) -> None:
+    """etcd does not close the connection after its response."""
+    pem = tmp_path / "server.pem"
+    output_of(f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=peer -keyout {pem} -out {pem}")
+    with fake_etcd(KEEP_OPEN.format(pem=pem, response=response)) as (_, url):
+        said = output_of(f"pid=0{peers.ASK}limit={limit} ask {url.replace('http', 'https')}")
+    assert said.strip() == outcome
 
 
 def test_repeated_errors_are_quoted_once() -> None:
