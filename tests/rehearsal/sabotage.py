@@ -20,6 +20,7 @@ import pytest
 
 from lab import Lab, LabError, disks, saved, wait
 from lab.writer import Write
+from requorum.changes import sandbox
 from requorum.etcd.bump import MARGIN
 from requorum.plugin.output.layout import flatten
 from tests.rehearsal.runbook_runs import (
@@ -51,6 +52,7 @@ _DIFFERS_WITH_BUMP = re.compile(r"test_force_new_cluster|test_compare_with_backu
 The two steps use the result of step 41.7. A new member starts from a Raft snapshot instead of replaying the WAL.
 """
 _POD = b"/registry/pods/default/web"
+_KILL_ETCD = f"pkill -9 -x 'etcd|{sandbox.NAME}'"
 
 KILLS = ("before", "after", "elsewhere")
 """The ways to kill the run with SIGKILL.
@@ -64,7 +66,7 @@ FAULTS = ("cut", "reboot", "etcd-killed")
 
 - cut: the connection is closed before the result is read.
 - reboot: the host loses power and boots.
-- etcd-killed: every etcd process on the host is killed.
+- etcd-killed: every etcd process on the host is killed, including one in the sandbox.
 
 A short change may have finished by then. `one_round` reports whether it had.
 """
@@ -308,7 +310,7 @@ def _inject_during_change(lab: Lab, point: Point, how: str, folder: Path) -> Non
         last, began = ended.exists(), time.time()
         if how == "reboot":
             lab.power_off(point.host)
-        hit = how == "reboot" or lab.run(point.host, "pkill -9 -x etcd", check=False).returncode == 0
+        hit = how == "reboot" or lab.run(point.host, _KILL_ETCD, check=False).returncode == 0
         if last:
             break
     timing = _describe_timing(ended, began, time.time()) if hit else "no etcd was there"
