@@ -213,7 +213,7 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
         assert timing_file.exists(), f"the script of the change did not begin:\n{first.stdout}"
         timing = timing_file.read_text(encoding="utf-8")
     if how in FULL:
-        _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
+        _assert_full_disk_reported(first, point, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
     _assert_rerun_succeeded(first, again, point, how)
     _assert_quorum_was_lost([again.journal, *(one / "journal.jsonl" for one in folders(lab, reports))])
@@ -258,15 +258,16 @@ def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done
         assert again.summary["survivor"] == "etcd-0.example.com", details
 
 
-def _assert_full_disk_reported(lab: Lab, first: subprocess.CompletedProcess[str], where: str) -> None:
+def _assert_full_disk_reported(first: subprocess.CompletedProcess[str], point: Point, where: str) -> None:
     """Assert that a failed run reports which disk is full, what it changed and what to do.
 
-    A run that did not need the space may succeed.
+    A run that did not need the space may succeed. A failed bump removes its copy, which may free the disk again.
     """
     if first.returncode == 0:
         return
-    for phrase in (f"on {where} is full", "changed:", "First free disk space on"):
-        assert phrase in flatten(first.stdout), f"expected {phrase!r} in:\n{first.stdout}"
+    verb = "(is|was)" if point.change == "StageBump" else "is"
+    for phrase in (f"on {re.escape(where)} {verb} full", "changed:", "First free disk space on"):
+        assert re.search(phrase, flatten(first.stdout)), f"expected {phrase!r} in:\n{first.stdout}"
 
 
 @contextmanager
