@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+import shlex
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, checksums, compose, layout_files
+from lab import Lab, checksums, compose, images, layout_files
 from lab.parallel import in_parallel
 from lab.spec import WITH_ENGINE, Host
 from lab.writer import Write
@@ -41,6 +42,10 @@ from tests.rehearsal.test_restore import MOVED_ASIDE
 full = pytest.mark.full
 each_survivor = pytest.mark.parametrize("survivor", ["etcd-0", "etcd-1", "etcd-2"])
 WAIT_FOR_BOOT = "systemctl is-system-running --wait > /dev/null"
+SLOW_RUNC = """#!/bin/bash
+[[ " $* " != *" delete "* ]] || sleep 1.5
+exec /usr/sbin/runc "$@"
+"""
 
 
 @pytest.fixture(params=WITH_ENGINE)
@@ -118,6 +123,25 @@ def test_lost_quorum(lab: Lab) -> None:
     assert_recovered(lab, run(lab), writes)
     assert other_service(lab) == untouched
     assert_survives_recreation(lab, writes)
+
+
+@full
+def test_published_ports_conflict_only_if_another_container_has_them(labs: Labs) -> None:
+    """`docker-proxy` listens in both cases. A slow runc prolongs the time for which it outlives etcd."""
+    lab, conflict = labs(topology="compose"), "Another process listens on port"
+    writes, _ = lose_quorum(lab, "etcd-0")
+    lab.run("etcd-2", f"echo {shlex.quote(SLOW_RUNC)} | install /dev/stdin /usr/local/sbin/runc")
+    for _ in range(3):
+        lab.run("etcd-2", f"docker restart {compose.CONTAINER}")  # resets the delay between restarts
+        planned = run(lab, "--plan")
+        assert conflict not in planned.flat, planned.output
+        assert_outcome(planned, exit=0, outcome="plan", verdict="lost")
+
+    lab.run("etcd-2", f"docker stop {compose.CONTAINER} && docker run -d --name other -p 2380:2380 {images.IDLE}")
+    says = ["Left out: etcd-2", f"{conflict} 2380", "(docker-proxy)"]
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
+    lab.run("etcd-2", "docker rm -f other && rm /usr/local/sbin/runc")
+    assert_recovered(lab, run(lab), writes)
 
 
 @full

@@ -42,12 +42,14 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
         found["etcdctl_path"] = f"{TOOLS}/etcdctl"
     if conf is not None:
         force = conf.settings.get("force-new-cluster")
+        published = conf.client_ports | conf.peer_ports if conf.launch and conf.launch.ports else ()
         found |= {
             "etcd_config_files": "\n".join(conf.texts),
             "etcd_credentials": "\n".join(source for source, _ in conf.credentials),
             "etcd_data_dir": conf.data_dir,
             "etcd_wal_dir": conf.wal_dir,
             "etcd_client_urls": ",".join(conf.local_client_urls),
+            "etcd_published": "|".join(f"{port:04X}" for port in sorted(published)),  # as in /proc/net/tcp
             "etcd_hosts": " ".join(map("=".join, conf.hosts)),
             "etcd_forced_in": force.path if conf.launch and force and force.value in TRUE else "",
             "etcd_auto_tls": "yes" if conf.get("auto-tls") in TRUE and not conf.get("cert-file") else "",

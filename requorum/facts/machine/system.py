@@ -14,7 +14,7 @@ from requorum.facts.machine.nearby_data import NEARBY
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.requirements import Provisions
 from requorum.facts.network.addresses import OWN_ADDRESSES, parse_addresses
-from requorum.facts.network.ports import LISTENERS, PORTS_COMMAND, Listener, parse_listeners, parse_ports
+from requorum.facts.network.ports import LISTENERS, OTHER_PORTS, Listener, parse_listeners, parse_ports
 from requorum.facts.shell import NEEDED
 
 BACKUP_STEM = "openshift-backup"
@@ -113,6 +113,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + TOOL
         + ETCD
         + IS_RUNNING
+        + OTHER_PORTS
         + NEARBY
         + (
             f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
@@ -158,11 +159,8 @@ echo "clock=$(date +%s.%N)"
 shown=$'\n'$(systemctl show "$unit" -p ExecStart -p User -p LoadState)
 user=
 [[ $shown != *$'\n'User=* ]] || { user=${shown#*$'\n'User=}; user=${user%%$'\n'*}; }
+echo "ports=$(other_ports)"
 """
-            # A crash-looping etcd briefly holds its own ports. Report listeners only if no etcd is running before or
-            # after the check.
-            + f"ports=\netcd_lives || ports=$({PORTS_COMMAND.strip()})\netcd_lives && ports=\n"
-            + 'echo "ports=$ports"\n'
             + f'echo "addresses=$({OWN_ADDRESSES})"\n'
             + (f"{LISTENERS}\n{_VERSIONS}" if versions else "")
             + f"[ ! -e {MASTER_CONFIG} ] || echo master=yes\n"

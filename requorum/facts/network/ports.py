@@ -36,6 +36,23 @@ cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
   awk '$4=="0A" {n=split($2,a,":"); if (!seen[a[n]]++) printf "%s ", a[n]}'
 """
 
+OTHER_PORTS = f"""
+other_ports() {{  # prints the listening ports, or nothing if etcd is running before or after they are read
+  local ports deadline=$((SECONDS + 6))
+  until etcd_lives; do
+    ports=$({PORTS_COMMAND.strip()})
+    ! etcd_lives || return 0
+    [[ -n $etcd_published && $ports =~ $etcd_published && $SECONDS -lt $deadline ]] || {{ echo "$ports"; return; }}
+    sleep 0.05
+  done
+}}
+"""
+"""Shell: `other_ports` prints the ports for `parse_ports`, without those of a crash-looping etcd. Needs `etcd_lives`.
+
+A container engine opens a published port before etcd starts, and closes it after etcd exits. Such a port belongs to
+another process only if it stays open for five seconds without etcd.
+"""
+
 
 def parse_ports(output: str) -> frozenset[int]:
     """Parse hexadecimal port numbers. Raises ValueError for anything else."""

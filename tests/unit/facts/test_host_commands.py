@@ -108,6 +108,23 @@ def test_ports_of_a_crash_looping_etcd_are_not_reported(
 
 
 @pytest.mark.parametrize(
+    ("later", "is_reported"),
+    [("return 0", False), ("kill $holder", False), ("SECONDS=60", True)],
+    ids=["etcd starts", "the port closes", "the port stays open"],
+)
+def test_published_port_is_reported_only_if_it_stays_open_without_etcd(tmp_path, monkeypatch, later, is_reported):
+    """`later` happens after the port was first seen open."""
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        port = listening.getsockname()[1]
+        holder = subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[listening.fileno()])
+    lives = f"holder={holder.pid}\netcd_lives() {{ [ $((++turn)) != 3 ] || {later}; return 1; }}\n"
+    monkeypatch.setattr(machine, "IS_RUNNING", lives)
+    monkeypatch.setenv("etcd_published", f"{port:04X}")
+    with holder:
+        assert (port in surveyed(tmp_path, "").ports) is is_reported
+
+
+@pytest.mark.parametrize(
     ("backup", "inside"),
     [
         ("data", "data"), ("data/backup/deeper", "data"), ("link/backup", "data"), ("link", "data"), ("wal/x", "wal"),

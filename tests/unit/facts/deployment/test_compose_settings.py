@@ -12,7 +12,7 @@ import pytest
 from requorum.etcd.config.compose.project import Created, Project
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Port
-from requorum.facts.deployment import compose_settings, config_files
+from requorum.facts.deployment import compose_settings, config_files, preamble
 from requorum.facts.deployment.config_files import Files
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.remote.recording import recorded_output
@@ -105,6 +105,7 @@ def test_member_is_reached_through_its_published_port(address: str, reached: str
     conf = read(reported(network_mode="bridge", ports=[{"host_ip": address, "published": "12379", "target": 2379}]))
     assert conf.local_client_urls == ("http://kv:12379", f"http://{reached}:12379")
     assert (conf.client_urls, conf.client_ports) == (("http://kv:2379",), {12379})
+    assert "305B" in preamble.variables(conf, "docker.service")["etcd_published"].split("|")
 
 
 def test_name_from_extra_hosts_is_resolved() -> None:
