@@ -127,7 +127,7 @@ def test_lost_quorum(lab: Lab) -> None:
 
 @full
 def test_published_ports_conflict_only_if_another_container_has_them(labs: Labs) -> None:
-    """`docker-proxy` listens in both cases. A slow runc prolongs the time for which it outlives etcd."""
+    """`docker-proxy` listens for any container. A slow runc keeps etcd's ports open longer after etcd exits."""
     lab, conflict = labs(topology="compose"), "Another process listens on port"
     writes, _ = lose_quorum(lab, "etcd-0")
     lab.run("etcd-2", f"echo {shlex.quote(SLOW_RUNC)} | install /dev/stdin /usr/local/sbin/runc")

@@ -49,8 +49,9 @@ other_ports() {{  # prints the listening ports, or nothing if etcd is running be
 """
 """Shell: `other_ports` prints the ports for `parse_ports`, without those of a crash-looping etcd. Needs `etcd_lives`.
 
-A container engine opens a published port before etcd starts, and closes it after etcd exits. Such a port belongs to
-another process only if it stays open for five seconds without etcd.
+A container engine opens a published port before etcd starts, and closes it after etcd exits. Such a port counts as
+another process's only if it stays open without etcd until the deadline, which is five to six seconds away.
+`etcd_published` is a regular expression that matches the member's published ports in hexadecimal.
 """
 
 

@@ -105,7 +105,7 @@ def test_member_is_reached_through_its_published_port(address: str, reached: str
     conf = read(reported(network_mode="bridge", ports=[{"host_ip": address, "published": "12379", "target": 2379}]))
     assert conf.local_client_urls == ("http://kv:12379", f"http://{reached}:12379")
     assert (conf.client_urls, conf.client_ports) == (("http://kv:2379",), {12379})
-    assert "305B" in preamble.variables(conf, "docker.service")["etcd_published"].split("|")
+    assert f"{12379:04X}" in preamble.variables(conf, "docker.service")["etcd_published"].split("|")
 
 
 def test_name_from_extra_hosts_is_resolved() -> None:
