@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-FIRST, SECOND, THIRD, FOURTH = RELEASES = ("ca055b3", "beb47358", "a9134f2f", "f2f98ca6")
+FIRST, SECOND, THIRD, FOURTH, FIFTH = RELEASES = ("ca055b3", "beb47358", "a9134f2f", "f2f98ca6", "644bc64f")
 PROJECT = Path(__file__).parents[1]
 
 

@@ -10,15 +10,28 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab import Lab
+from lab import Lab, kubernetes
 from lab.writer import Write, read_all
 from requorum.audit.integrity.verify import Status
 from requorum.etcd.bump import MARGIN
 from tests.encrypted_backups import new_key
-from tests.rehearsal.hazards import healthy_with_writes
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import firewall, healthy_with_writes, joins_later, stop, take_port
+from tests.rehearsal.kubeadm_clusters import VERSION, leftovers, process_ids
 from tests.rehearsal.lost_keys import delete_keys, with_damaged_pages
+from tests.rehearsal.meetings import remove_firewall
 from tests.rehearsal.released_runs import Release, assert_fully_readable, python_in, sampled
-from tests.rehearsal.restores import assert_restored, assert_succeeded, corrupt, erase, fill, ids_of, keys_of, put
+from tests.rehearsal.restores import (
+    assert_restored,
+    assert_succeeded,
+    back_up,
+    corrupt,
+    erase,
+    fill,
+    ids_of,
+    keys_of,
+    put,
+)
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     assert_cluster_complete,
@@ -34,7 +47,7 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.test_bump import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.test_full_quota import out_of_space
 from tests.rehearsal.test_replace_members import tear_a_page
-from tests.releases import FIRST, FOURTH, SECOND, THIRD
+from tests.releases import FIFTH, FIRST, FOURTH, SECOND, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -46,7 +59,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@sampled(FIRST, FOURTH)
+@sampled(FIRST, FIFTH)
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -72,7 +85,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, FOURTH)
+@sampled(FIRST, FIFTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -89,7 +102,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIRST, FOURTH)
+@sampled(FIRST, FIFTH)
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -112,7 +125,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@sampled(SECOND, FOURTH, since=SECOND)
+@sampled(SECOND, FIFTH, since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -190,7 +203,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FOURTH, since=FOURTH)
+@sampled(FIFTH, since=FOURTH)
 def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -217,7 +230,7 @@ def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Rel
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(FOURTH, since=FOURTH)
+@sampled(FIFTH, since=FOURTH)
 def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     """After the compaction, the old keys must come from the snapshot that the release saved."""
     original, host = fill(lab3), lab3.hosts[0]
@@ -234,7 +247,7 @@ def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FOURTH, since=FOURTH)
+@sampled(FIFTH, since=FOURTH)
 def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = with_damaged_pages(lab3)
     before = lab3.checksums()
@@ -248,6 +261,64 @@ def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, releas
     assert done.summary["rescue"]["from_pages"] > 0
     assert_restored(lab3, original)
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@sampled(since=FIFTH)
+def test_a_host_that_the_release_found_unreachable_gets_a_shorter_wait(lab3: Lab, release: Release) -> None:
+    """The release records its wait in the journal."""
+    broken(lab3, LOST, "stopped")
+    firewall(lab3, "etcd-2", port=22)
+    earlier = release.run(lab3, "--plan")
+    planned = run(lab3, "--plan", f"--lost={lab3.host('etcd-2').name}")
+    remove_firewall(lab3, "etcd-2")
+    assert f"in 3 s, nor during run {earlier.folder.name}" in planned.journal.read_text(encoding="utf-8")
+    assert_fully_readable(earlier.folder, release, Status.INTACT)
+
+
+@sampled(since=FIFTH)
+def test_a_host_that_the_release_left_out_joins_later(lab3: Lab, release: Release) -> None:
+    writes = broken(lab3, LOST, "destroyed")
+    stop(lab3, LOST)
+    take_port(lab3, "etcd-2", 2380)
+    recovered = release.run(lab3)
+    assert_outcome(recovered, exit=0, outcome="recovered", verdict="lost", says=["Left out:", "2 of 3 members"])
+    lab3.run("etcd-2", "systemctl stop other")
+    joins_later(lab3, writes)
+    assert_fully_readable(recovered.folder, release, Status.INTACT)
+
+
+@sampled(since=FIFTH)
+def test_a_rewind_that_the_release_began_is_resumed(labs: Labs, release: Release, tmp_path: Path) -> None:
+    """No WAL is left, so the revision can only come from the history inside the backup."""
+    lab = labs(members=1)
+    original = fill(lab)
+    revision = delete_keys(lab)[1].removeprefix("--from-revision=")
+    options = [f"--restore={back_up(lab, tmp_path / 'backups')}", f"--to-revision={revision}", "--accept-loss"]
+    erase(lab, lab.hosts)
+    planned = release.run(lab, "--plan", *options)
+    assert "history inside the base" in planned.flat, planned.output
+    options.append(f"--plan-file={planned.folder / 'plan.json'}")
+    killed = release.kill(lab, *options, after="StageRestore")
+    done = run(lab, *options)
+    assert_succeeded(done)
+    assert done.summary["recovery"] == killed.folder.name
+    assert_restored(lab, original)
+
+
+@sampled(since=FIFTH)
+def test_an_undelete_starts_the_controller_manager_that_the_release_stopped(labs: Labs, release: Release) -> None:
+    lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
+    [host] = lab.hosts
+    key = b"/registry/deployments/default/web"
+    kubernetes.kubectl(lab, host, "create", "deployment", "web", "--image=localhost/web", "--replicas=0")
+    options = [f"--undelete={key.decode()}", f"--from-revision={read_all(lab, host)[key].mod_revision}"]
+    kubernetes.kubectl(lab, host, "delete", "deployment", "web")
+    release.kill(lab, *options, after="StopComponents")
+    assert process_ids(lab, "kube-controller-manager", [host]) == [""]
+    assert_outcome(run(lab, *options), exit=0, outcome="recovered", verdict="undelete")
+    assert key in read_all(lab, host)
+    assert process_ids(lab, "kube-controller-manager", [host]) != [""]
+    assert leftovers(lab, [host]) == []
 
 
 @sampled()

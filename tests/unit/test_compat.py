@@ -27,10 +27,10 @@ import pytest
 from requorum import _compat, api
 from requorum.engine.roles import LocalRole
 from requorum.plugin.steps.step import ATTRIBUTE
-from tests.releases import FIRST, FOURTH, PROJECT, RELEASES, SECOND, THIRD, check_out
+from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, THIRD, check_out
 from tests.unit.released_steps import Checker
 
-COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158}
+COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 
