@@ -11,6 +11,7 @@ from requorum.changes.config import force_only_once
 from requorum.changes.image_pulls import WITHOUT_PULLS
 from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
+from requorum.etcd.storage.membership import voter_ids_of
 from requorum.facts.deployment.runtime import SERVICE, RuntimeFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING, Process
@@ -433,9 +434,9 @@ def started(facts: HostFacts) -> HostFacts:
 
 def _starts_alone(facts: HostFacts) -> bool:
     """Return whether etcd starts as a one-member cluster: it is forced, or its data lists no other voter."""
-    voters = [m.id for m in facts.data.members if not m.is_learner] if facts.data is not None else []
+    voters = voter_ids_of(facts.data.members if facts.data else ())
     return facts.unit.forced or (
-        facts.api.members is None and facts.data is not None and voters == [facts.data.node_id]
+        facts.api.members is None and facts.data is not None and voters == {facts.data.node_id}
     )
 
 

@@ -23,6 +23,7 @@ from requorum.diagnosis.verdict.members import Hosts, Outage, Quorum
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
 from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.network.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move, listens_at
 from requorum.facts.pki.certificates import PAIRS, is_address
@@ -183,8 +184,8 @@ def is_stalled(reached: Collection[HostFacts]) -> bool:
     Only then does a missing leader suggest that they cannot find each other.
     """
     running = [f.data for f in reached if f.data and not lacks_usable_data(f) and _has_run(f)]
-    voters = max((len([m for m in data.members if not m.is_learner]) for data in running), default=0)
-    return len(running) > voters // 2 > 0 and not any(facts.api.is_healthy for facts in reached)
+    voters = max((len(voters_of(data.members)) for data in running), default=0)
+    return len(running) >= quorum_of(voters) > 1 and not any(facts.api.is_healthy for facts in reached)
 
 
 def _has_run(facts: HostFacts) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.etcd.bump import Bump
+from requorum.etcd.storage.membership import quorum_of
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
@@ -55,7 +56,7 @@ def find_absent_quorum(members: Sequence[str], hosts: Sequence[str], reached: Co
     """Return the unreached hosts if they are enough for a quorum of the old members, given as in `Marker.members`."""
     away = [name for name in hosts if name not in reached]
     voters = min(len(hosts), sum(not is_learner(line) for line in members) or len(hosts))
-    return away if len(away) > voters // 2 else []
+    return away if len(away) >= quorum_of(voters) else []
 
 
 def describe_second_cluster(marker: Marker, hosts: Sequence[str], reached: Collection[str]) -> str:

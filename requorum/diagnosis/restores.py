@@ -13,6 +13,7 @@ from requorum import invocation
 from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.diagnosis.wording import command, lines, resume_command
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.restore import has_restored_data, started_hosts
@@ -63,7 +64,7 @@ class RestoredCluster:
     def needs_recovery(self) -> bool:
         """It has lost members since it started, so the steps of a restore cannot finish it."""
         all_hosts = self.restore.hosts
-        return len(self.members) <= len(all_hosts) // 2 or (self.members != all_hosts and self.is_serving)
+        return len(self.members) < quorum_of(len(all_hosts)) or (self.members != all_hosts and self.is_serving)
 
     def describe(self) -> str:
         state = "has started" if self.has_started else "has not started yet"

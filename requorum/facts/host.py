@@ -9,6 +9,7 @@ from typing import Literal, final
 
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import voters_of
 from requorum.etcd.versions import capabilities
 from requorum.facts import marker
 from requorum.facts.clients import ClientState
@@ -326,7 +327,7 @@ class HostFacts:
             return len(self.api.members.voters) == 1
         if self.data is None or self.data.error:
             return True
-        return len([member for member in self.data.members if not member.is_learner]) == 1
+        return len(voters_of(self.data.members)) == 1
 
     @property
     def unreachable_at_force(self) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
+from requorum.etcd.storage.membership import quorum_of
 from requorum.operations.membership import has_learners
 
 PAUSE_NOTICE = "Writes will pause during each restart, because the other members will be too few for a quorum."
@@ -49,7 +50,7 @@ def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
         Moment.AFTER_REMOVALS: (len(kept), remaining),
         Moment.AFTER_JOINS: (len(final), len(final) + absent),
     }[moment]
-    return running - 1 > voters // 2
+    return running - 1 >= quorum_of(voters)
 
 
 def can_wait_for_joins(roles: Roles | Run) -> bool:

@@ -6,10 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from requorum.audit.text import plural
 from requorum.diagnosis.wording import lines
+from requorum.etcd.storage.membership import quorum_of
 from requorum.problems import Problem
 from requorum.salvage.advice import RECOVERY, Advice
 from requorum.salvage.bases import Base, Member
 from requorum.salvage.reach import Reach, shares_members
+from requorum.salvage.voters import Voters
 from requorum.salvage.wals import ClusterLog, Wal
 
 OLD_COPY = "This revision comes from an old copy of the data. All writes since that copy was made are discarded."
@@ -22,8 +24,7 @@ def describe_losses(
     log: ClusterLog,
     own: Sequence[Base],
     members: Sequence[Member],
-    voters: int | None,
-    voter_wals: Sequence[Wal],
+    memberships: Sequence[Voters],
 ) -> Iterator[str]:
     """Yield a sentence for each kind of write that a replay up to a revision does or may leave out."""
     last = reach.timeline.last_revision
@@ -47,18 +48,26 @@ def describe_losses(
             f"{newest.source} had reached revision {newest.revision}, but cannot be used. "
             f"Its writes after revision {last} are lost."
         )
-    # Every acknowledged write is in a majority of the WALs, so half of them are enough to have seen it.
-    complete = sum(
-        wal.remains.has_end and not any(base.owner == wal.member and base.index > wal.last_index for base in own)
-        for wal in voter_wals
-    )
     if reach.last_index > log.last_index > 0:
         yield f"The WALs end before the database does, so an unknown number of writes after revision {last} may be lost."
-    elif voters is None:
+    elif not memberships:
         yield f"The list of members is lost, so another member may have writes after revision {last}."
-    elif 2 * complete < voters:
-        known = f"Only {complete} of {voters} WALs" if complete else "No WAL"
-        yield f"{known} can be read to the end, so an unknown number of writes after revision {last} may be lost."
+    elif shortage := _describe_too_few_wals(memberships, own):
+        yield f"{shortage} can be read to the end, so an unknown number of writes after revision {last} may be lost."
+
+
+def _describe_too_few_wals(memberships: Sequence[Voters], own: Sequence[Base]) -> str:
+    """Return how many voters have a complete WAL, if the others are a quorum. Otherwise return an empty string."""
+    for voters in memberships:
+        complete = sum(_is_complete(wal, own) for wal in voters.wals)
+        if voters.count - complete >= quorum_of(voters.count):
+            return f"Only {complete} of {voters.count} WALs" if complete else "No WAL"
+    return ""
+
+
+def _is_complete(wal: Wal, own: Sequence[Base]) -> bool:
+    is_behind_database = any(base.owner == wal.member and base.index > wal.last_index for base in own)
+    return wal.remains.has_end and not is_behind_database
 
 
 def describe_damage(log: ClusterLog, bases: Sequence[Base], mismatches: Mapping[Base, str]) -> list[str]:

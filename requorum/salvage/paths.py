@@ -26,6 +26,7 @@ from requorum.salvage.advice import Advice
 from requorum.salvage.bases import Base, Bases, Member
 from requorum.salvage.input_files import map_segment
 from requorum.salvage.inputs import Input
+from requorum.salvage.voters import Voters, read_voters
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 
 
@@ -51,36 +52,16 @@ class PathProvider:
         release = max((one.cluster_version.rpartition(".")[0] for one in self.members), default="")
         self.version = version if release_of(version) >= release_of(release) else f"{release}.99"
 
-    def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
-        """Return the number of voters and their WALs. A learner's WAL, or a second copy of one, does not count."""
+    def find_voters(self, log: ClusterLog) -> list[Voters]:
         if not log.members:  # a snapshot is complete in itself, but a member had a WAL
-            return int(any(one.kind in ("member", "database") for one in self._inputs.values())), ()
-        voters = self._read_voters(log)
-        ordered = sorted(log.members, key=lambda wal: (wal.last_index, wal.remains.has_end))
-        by_id = {node: wal for wal in ordered for one in wal.remains.stretches for node in one.node_ids}
-        return len(voters) or None, [wal for node, wal in by_id.items() if node in voters]
+            is_member = any(given.kind in ("member", "database") for given in self._inputs.values())
+            return [Voters(int(is_member), ())]
+        databases = [self._summaries[wal.member] for wal in log.members if wal.member in self._summaries]
+        snapshots = [state for wal in log.members for state in _read_conf_states(self._inputs[wal.member])]
+        return read_voters(log, databases, snapshots)
 
     def close(self) -> None:
         self._cleanup.close()
-
-    def _read_voters(self, log: ClusterLog) -> set[int]:
-        """Return the voters at the end of the log. In doubt, a member is included."""
-        if not log.current:
-            return set()
-        states = [one for wal in log.members for one in _read_conf_states(self._inputs[wal.member])]
-        index, voters = max(((one.index, set(one.voters)) for one in states), default=(0, set[int]()))
-        if index + 1 < log.current[0].first:  # the missing entries may have added members
-            summaries = [self._summaries[wal.member] for wal in log.members if wal.member in self._summaries]
-            if not summaries:
-                return set()
-            voters.update(one.id for db in summaries for one in db.members if one.id not in (db.learners or ()))
-        changes = {one for stretch in log.current for one in stretch.changes if one.index > index}
-        for change in sorted(changes, key=lambda one: one.index):
-            if change.kind == "add":
-                voters.add(change.node_id)
-            elif change.kind == "remove" and change.index <= log.current[0].commit:
-                voters.discard(change.node_id)
-        return voters
 
 
 class _PathBases(Bases):

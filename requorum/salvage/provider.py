@@ -7,7 +7,8 @@ from typing import Protocol
 
 from requorum.salvage.advice import Advice
 from requorum.salvage.bases import Bases, Member
-from requorum.salvage.wals import ClusterLog, Wal, Wals
+from requorum.salvage.voters import Voters
+from requorum.salvage.wals import ClusterLog, Wals
 
 
 class Provider(Protocol):
@@ -20,8 +21,8 @@ class Provider(Protocol):
     preferred: str
     """The name of the member whose keys are kept if the members differ and no majority decides; empty for none."""
 
-    def find_voters(self, log: ClusterLog) -> tuple[int | None, Sequence[Wal]]:
-        """Return how many voters the cluster had, or None if that is unknown, and at most one WAL of each."""
+    def find_voters(self, log: ClusterLog) -> list[Voters]:
+        """Return each set of voters that may have acknowledged the last writes; none if they are unknown."""
 
     def close(self) -> None:
         """Close the files, and remove any copies."""

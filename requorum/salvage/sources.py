@@ -456,8 +456,8 @@ class Sources:
         return max(newer, key=lambda base: base.revision, default=None)
 
     def _losses(self, reach: Reach, revision: int, log: ClusterLog) -> tuple[str, ...]:
-        voters, wals = self.provider.find_voters(log)
-        return tuple(findings.describe_losses(reach, revision, log, self._bases.own, self._members, voters, wals))
+        memberships = self.provider.find_voters(log)
+        return tuple(findings.describe_losses(reach, revision, log, self._bases.own, self._members, memberships))
 
     def _replay(self, reach: Reach, revision: int, log: ClusterLog) -> Replay:
         timeline, base = reach.timeline, reach.base

@@ -375,3 +375,36 @@ def test_a_stale_root_page_does_not_pass_for_the_whole_database(home: Home) -> N
 def test_a_key_cannot_forge_a_line_of_the_uncertain_keys() -> None:
     fake = SimpleNamespace(uncertain_keys=[UncertainKey(b"#a\t\n\x1b\xff", 7, "old")], missing=())
     assert list(list_uncertain(fake))[1:] == [rb"\x23a\t\n\x1b\xff" + b"\t7\told\n"]
+
+
+def test_a_promoted_learner_counts_as_a_voter(home: Home) -> None:
+    """Two of the three voters acknowledge a write while the first is down."""
+    with Cluster.of(home.etcd, home.path / "promoted", 1, "--strict-reconfig-check=false") as cluster:
+        [first] = cluster.members
+        joiners = Cluster.of(home.etcd, home.path / "promoted", 3).members[1:]
+        for joiner in joiners:
+            added = first.client().call("cluster/member/add", peerURLs=[joiner.peer], isLearner=True)
+            cluster.members.append(joiner)
+            joiner.start(cluster.members, state="existing")
+            until("the learner is promoted", partial(_try_promotion, first, added["member"]["ID"]))
+            until("the new voter serves", joiner.serves)
+        etcdctl(first, "put", "early", "x")
+        first.kill()
+        until("the others have a leader", joiners[0].serves)
+        etcdctl(joiners[0], "put", "late", "x")
+        cluster.kill()
+        home.copy(str(first.data), "first-voter")
+        home.copy(str(joiners[0].data), "second-voter")
+    alone = home.run("salvage first-voter -o one-voter.db --etcd ./etcd")
+    assert alone["codes"] == ["replay-would-lose-data"]
+    assert "Only 1 of 3 WALs" in alone["message"]
+    together = home.run("salvage first-voter second-voter -o two-voters.db --etcd ./etcd")
+    assert (together["losses"], together["keys"]) == ([], 2)
+
+
+def _try_promotion(leader: Member, member_id: str) -> bool:
+    try:
+        leader.client().call("cluster/member/promote", ID=member_id)
+    except BUSY:
+        return False
+    return True

@@ -32,6 +32,7 @@ from requorum.diagnosis.verdict.lineage import (
 )
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import voter_ids_of
 from requorum.facts.host import HostFacts
 
 
@@ -161,7 +162,7 @@ def identity(facts: HostFacts) -> str:
 
 def voter_ids(facts: HostFacts) -> set[int]:
     source = facts.api.members if facts.api.is_healthy else facts.data
-    return {member.id for member in source.members if not member.is_learner} if source else set()
+    return voter_ids_of(source.members) if source else set()
 
 
 def _obstacles(history: History, facts: HostFacts, *, can_compare: bool) -> Iterator[str]:

@@ -20,6 +20,7 @@ from requorum.diagnosis.verdict.survivor import Candidate
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Api
 from requorum.facts.state.v2_api import NOT_QUERIED
@@ -206,9 +207,9 @@ def _is_on_disk(facts: HostFacts, data: DataDir, current: Sequence[HostFacts], s
         return False
     if not _is_within(data, best.max_revision, best.last):
         return False
-    voters = {member.id for member in best.members if not member.is_learner}
+    voters = voter_ids_of(best.members)
     startable = voters & {one.node_id for one in sound if not one.half_forced}
-    if len(startable) > len(voters) // 2 and (data.log or data.db):
+    if len(startable) >= quorum_of(len(voters)) and (data.log or data.db):
         return True
     if data.last is None or not data.samples.keys() & other[1].samples.keys():  # It may be of another history.
         return False

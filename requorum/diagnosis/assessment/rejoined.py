@@ -20,6 +20,7 @@ from requorum.diagnosis.verdict.lineage import first_difference, is_half_forced
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, names_of
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 
@@ -96,8 +97,8 @@ def _depends_on(facts: HostFacts, survivor: HostFacts, data: DataDir, rejoined: 
     own = facts.on_disk
     if own is None or own.log is None or data.log is None or own.cluster_id != data.cluster_id:
         return False
-    voters = {member.id for member in (own if is_half_forced(survivor) else data).members if not member.is_learner}
-    if len(voters) < 3 or rejoined > len(voters) // 2 or own.node_id not in voters:
+    voters = voter_ids_of((own if is_half_forced(survivor) else data).members)
+    if len(voters) < 3 or rejoined >= quorum_of(len(voters)) or own.node_id not in voters:
         return False
     if first_difference((facts, own), (survivor, data)):
         return False

@@ -26,6 +26,7 @@ from requorum.diagnosis.assessment.origins import find_owner, forced_changes, is
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import acceptance, command, lines, names_of, rerun_with
+from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.parsing.urls import THIS_MACHINE, host_of
@@ -60,7 +61,9 @@ class Selection:
         """The kept members that have a quorum only with discarded ones, because Raft mistakes them for one cluster."""
         healthy = [facts for facts in self.kept.hosts if facts.api.is_healthy] if self.kept else []
         peers = {member for facts in self.discarded if facts.api.is_healthy for member in voter_ids(facts)}
-        return [facts for facts in healthy if own_id(facts) in peers and len(healthy) <= len(voter_ids(facts)) // 2]
+        return [
+            facts for facts in healthy if own_id(facts) in peers and len(healthy) < quorum_of(len(voter_ids(facts)))
+        ]
 
     @property
     def exposed(self) -> list[str]:

@@ -15,6 +15,7 @@ from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.preflight.capacity import CORRUPT
 from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
 from requorum.diagnosis.wording import lines, rerun_with
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import Agreement, HostFacts
 from requorum.inventory import Inventory
 from requorum.problems import Problem
@@ -42,8 +43,8 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
         return None
     hosts, named = tuple(facts.name for facts in healthy), inventory.etcd.survivor
     evidence = (*["The CORRUPT alarm is raised."] * has_alarm, *_describe(groups))
-    voters = sum(not member.is_learner for member in healthy[0].members)
-    majority = groups[0] if len(groups[0].hosts) > voters // 2 else None
+    voters = len(voters_of(healthy[0].members))
+    majority = groups[0] if len(groups[0].hosts) >= quorum_of(voters) else None
     kept = next((group for group in groups if named in group.hosts), majority)
     if kept is None:
         return Disagreement(hosts, evidence, problems=(_no_majority(groups),))

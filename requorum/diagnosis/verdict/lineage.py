@@ -19,6 +19,7 @@ from requorum.diagnosis.restores import find_superseded, is_outdated
 from requorum.diagnosis.verdict.unreachable import Survey, names_of_host, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import voter_ids_of, voters_of
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, id_of
 from requorum.facts.pki.certificates import is_address
@@ -104,7 +105,7 @@ def is_half_forced(facts: HostFacts) -> bool:
     if any(change.forced and change.index > data.log.commit for change in data.log.conf_changes):
         return True
     # A forced start removes the others from its database before the election. The WAL may have lost the new entries.
-    alone = {member.id for member in data.members if not member.is_learner} == {data.node_id}
+    alone = voter_ids_of(data.members) == {data.node_id}
     return facts.marker is not None and alone and bool(data.half_removed)
 
 
@@ -364,8 +365,8 @@ def unfinished_join_rollback(reached: Sequence[HostFacts]) -> JoinRollback | Non
         data = facts.data
         if facts.marker is None or facts.marker.survivor != facts.name or data is None or data.error:
             continue
-        voters = {m.id for m in (*data.eventual_members, *data.members) if not m.is_learner}
-        dropped = [m for m in data.members if not m.is_learner and f"{m.id:x}" == facts.marker.way_back]
+        voters = voter_ids_of((*data.eventual_members, *data.members))
+        dropped = [m for m in voters_of(data.members) if f"{m.id:x}" == facts.marker.way_back]
         if dropped and voters == {data.node_id, dropped[0].id}:
             return JoinRollback(facts.name, dropped[0])
     return None

@@ -34,6 +34,7 @@ from requorum.diagnosis.verdict.unstarted import (
     is_unannounced,
     unstarted_on_disk,
 )
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member, MemberList
 from requorum.inventory import Inventory
@@ -204,14 +205,14 @@ class Outage:
     @property
     def unverified(self) -> tuple[Member, ...]:
         """Those of `hostless` that could have started later, and have received writes that were not read."""
-        return () if self.has_every_commit else tuple(member for member in self.hostless if not member.is_learner)
+        return () if self.has_every_commit else voters_of(self.hostless)
 
     def having(self, *states: MemberState) -> list[ClassifiedMember]:
         return [voter for voter in self.voters if voter.state in states]
 
     @property
     def quorum(self) -> int:
-        return len(self.voters) // 2 + 1
+        return quorum_of(len(self.voters))
 
     @property
     def emptied(self) -> list[HostFacts]:
@@ -322,7 +323,7 @@ def classify_outage(hosts: Hosts) -> Outage:
     inventory, ranked = hosts.inventory, hosts.candidates
     newest = max([c for c in ranked if not c.half_forced] or ranked, key=lambda c: (c.last, not c.fault))
     survey, stale_copies = (hosts.survey, []) if newest.refusal else drop_stale_copies(hosts.survey, newest)
-    voters = [member for member in newest.members if not member.is_learner]
+    voters = voters_of(newest.members)
     by_id = {c.node_id: c for c in ranked}
     with_data = [by_id[member.id] for member in voters if member.id in by_id and not by_id[member.id].fault]
     intact = frozenset(c.name for c in with_data if not c.half_forced)

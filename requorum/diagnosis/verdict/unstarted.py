@@ -12,6 +12,7 @@ from collections.abc import Collection, Sequence
 from requorum.diagnosis.verdict.unreachable import Survey, known_members, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import has_quorum_without, voter_ids_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member
 
@@ -64,10 +65,10 @@ def is_in_every_quorum(inspected: Collection[int], newest: DataDir) -> bool:
 
     That must be true before and after an uncommitted membership change. With several, the lists between are unknown.
     """
-    lists = [{m.id for m in listed if not m.is_learner} for listed in (newest.members, newest.eventual_members)]
+    lists = [voter_ids_of(newest.members), voter_ids_of(newest.eventual_members)]
     if len(lists[0] ^ lists[1]) > 1:
         return False
-    return all(len(voters.difference(inspected)) <= len(voters) // 2 for voters in lists)
+    return not any(has_quorum_without(voters, inspected) for voters in lists)
 
 
 def describe_unstarted(member: Member) -> str:

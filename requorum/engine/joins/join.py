@@ -23,6 +23,7 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey.histories import have_common_record
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.membership import voters_of
 from requorum.facts import marker
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
@@ -243,7 +244,7 @@ def more_voters(data: DataDir, dropped: Member) -> list[str]:
     """
     if data.error or data.log is None:
         return []
-    voters = (m for m in data.eventual_members if not m.is_learner and m.id not in (data.node_id, dropped.id))
+    voters = (m for m in voters_of(data.eventual_members) if m.id not in (data.node_id, dropped.id))
     return sorted(m.name or f"{m.id:x}" for m in voters)
 
 
@@ -261,7 +262,7 @@ def _voters(survivor: EtcdMember) -> tuple[Member, ...]:
         data = survivor.data
         if data.error:
             raise _refusal(survivor, f"no member list from etcd ({error.found}) or on disk ({data.error})") from None
-        return tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, False) for m in data.members if not m.is_learner)
+        return tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, False) for m in voters_of(data.members))
 
 
 def _was_only_voter(survivor: EtcdMember) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.preflight.stopped import is_stopped
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import activity
 from requorum.facts.machine.activity import Activity, State
@@ -32,7 +33,7 @@ def should_have_leader(reached: Collection[HostFacts]) -> bool:
     """Return whether a member runs without serving, although there is a quorum or enough members run for one."""
     running = [f.data for f in reached if f.data and not lacks_usable_data(f) and not is_stopped(f)]
     has_quorum = any(facts.api.is_healthy for facts in reached)
-    return any(has_quorum or len(running) > sum(not m.is_learner for m in data.members) // 2 for data in running)
+    return any(has_quorum or len(running) >= quorum_of(len(voters_of(data.members))) for data in running)
 
 
 def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts]) -> dict[str, HostFacts]:

@@ -10,7 +10,12 @@ from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
 from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
-from requorum.etcd.storage.membership import bootstrap_entries, membership, rejected
+from requorum.etcd.storage.membership import (
+    bootstrap_entries,
+    membership,
+    rejected,
+    voter_ids_of,
+)
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail, read_tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -224,8 +229,7 @@ class DataDir:
 
         If started, it serves alone, whatever the cluster has become.
         """
-        voters = [member.id for member in self.eventual_members if not member.is_learner]
-        return not self.has_outdated_members and voters == [self.node_id]
+        return not self.has_outdated_members and voter_ids_of(self.eventual_members) == {self.node_id}
 
     @property
     def rejected(self) -> frozenset[int]:

@@ -7,8 +7,9 @@ receives an empty change. Source: etcdserver/server.go (applyConfChange) and mem
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
+from typing import Protocol, TypeVar
 
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.raft_snapshot import ConfState
@@ -18,6 +19,36 @@ MAX_LEARNERS = 1
 """maxLearners in membership/cluster.go of 3.4 and 3.5. Earlier versions have no learners."""
 
 _ADDS = ("add", "add-learner")
+
+
+class _Listed(Protocol):
+    """A member, as etcd's API or its files list it."""
+
+    @property
+    def id(self) -> int: ...
+
+    @property
+    def is_learner(self) -> bool: ...
+
+
+_Member = TypeVar("_Member", bound=_Listed)
+
+
+def voters_of(members: Iterable[_Member]) -> tuple[_Member, ...]:
+    return tuple(member for member in members if not member.is_learner)
+
+
+def voter_ids_of(members: Iterable[_Listed]) -> set[int]:
+    return {member.id for member in voters_of(members)}
+
+
+def quorum_of(voter_count: int) -> int:
+    return voter_count // 2 + 1
+
+
+def has_quorum_without(voters: Set[int], absent: Iterable[int]) -> bool:
+    """Return whether the voters can commit an entry that none of the absent members has."""
+    return len(voters - set(absent)) >= quorum_of(len(voters))
 
 
 def membership(
@@ -39,6 +70,8 @@ def membership(
     found = _listed(db)
     removed = _removed_ids(db)
     applied = _applied_up_to(db, later)
+    # A leader proposes a promotion only for a learner that it has, so that member's addition was accepted.
+    promoted = {change.node_id for change in later if change.kind == "promote"}
     if raft or bootstrap_indexes:
         known = {change.node_id for change in later if change.kind in _ADDS} | (raft.ids if raft else set())
         found = {id_: member for id_, member in found.items() if id_ in known}
@@ -53,7 +86,7 @@ def membership(
         if change.index in bootstrap_indexes:
             found[change.node_id] = _initial_member(change, found.get(change.node_id), later)
         elif change.kind in _ADDS:
-            if change.index > applied and _is_valid_addition(found, change):
+            if change.index > applied and (change.node_id in promoted or _is_valid_addition(found, change)):
                 found.setdefault(change.node_id, _added(change))
         elif change.node_id not in found:  # ErrIDNotFound
             continue

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field, replace
 
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.deployment.runtime import FIND
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.shell import CTL
@@ -103,11 +104,11 @@ class MemberList:
 
     @property
     def voters(self) -> tuple[Member, ...]:
-        return tuple(member for member in self.members if not member.is_learner)
+        return voters_of(self.members)
 
     @property
     def quorum(self) -> int:
-        return len(self.voters) // 2 + 1
+        return quorum_of(len(self.voters))
 
     def of(self, peer_urls: tuple[str, ...]) -> Member | None:
         return next((m for m in self.members if set(m.peer_urls) & set(peer_urls)), None)

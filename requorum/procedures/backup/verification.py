@@ -26,6 +26,7 @@ from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
@@ -291,8 +292,8 @@ def try_restore(inventory: Inventory, snapshot: Snapshot) -> tuple[list[Problem]
 def check_can_spare_member(reached: Sequence[HostFacts]) -> list[Problem]:
     """Return a problem if members are down, so that the load of the test could cost the cluster its quorum."""
     healthy = healthy_voters(reached)
-    voters = sum(not member.is_learner for member in healthy[0].members) if healthy else 0
-    if len(healthy) >= min(voters, voters // 2 + 2):
+    voters = len(voters_of(healthy[0].members)) if healthy else 0
+    if len(healthy) >= min(voters, quorum_of(voters) + 1):
         return []
     summary = f"Only {len(healthy)} of {voters} members are known to be healthy, and the test would load one of them."
     return [Problem("backup-no-quorum", "", summary, "Run `requorum recover` first, or leave out -i.")]

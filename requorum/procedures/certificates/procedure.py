@@ -15,6 +15,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.verdict.members import may_join
 from requorum.diagnosis.verdict.restart import NO_LOSS
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.facts.host import HostFacts
 from requorum.facts.pki.certificates import PAIRS
 from requorum.problems import Problem
@@ -211,8 +212,8 @@ class CertificateRepair(Repair):
         if any(data.busy for data in on_disk):  # The writes hide the member list, but show that there is a quorum.
             return True
         newest = max(on_disk, key=lambda data: data.last or (0, 0))
-        voters = {member.id for member in newest.members if not member.is_learner}
-        return sum(data.node_id in voters for data in on_disk) > len(voters) // 2
+        voters = voter_ids_of(newest.members)
+        return sum(data.node_id in voters for data in on_disk) >= quorum_of(len(voters))
 
     def is_past_no_return(self) -> bool:
         """Return whether a member serves, or has served, with new certificates. The old ones would take it down again."""

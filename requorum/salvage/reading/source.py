@@ -14,6 +14,7 @@ from requorum.audit.text import plural
 from requorum.backups.database_file import FileImage
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.requests import possible_writes, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.salvage.input_files import refusal
@@ -112,9 +113,10 @@ def _find_commit(newest: Inspection, members: Sequence[Inspection]) -> int:
     commit = max((part.commit for part in stretches), default=0)
     if not newest.log or any(change.index > commit for part in stretches for change in part.changes):
         return commit
-    voters, term = {one.id for one in newest.members if not one.is_learner}, newest.last[0]
+    voters = voter_ids_of(newest.members)
+    term = newest.last[0]
     ends = {one.member_id: one.last[1] for one in members if one.member_id in voters and one.last[0] == term}
-    shared = sorted(ends.values(), reverse=True)[len(voters) // 2 :]
+    shared = sorted(ends.values(), reverse=True)[quorum_of(len(voters)) - 1 :]
     return max([commit, *shared[:1]])
 
 

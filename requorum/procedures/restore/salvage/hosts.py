@@ -33,6 +33,7 @@ from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.salvage.advice import RECOVERY
 from requorum.salvage.bases import Base, Bases, Member
+from requorum.salvage.voters import Voters, read_voters
 from requorum.salvage.wals import ClusterLog, Wal, Wals
 from requorum.threads import map_concurrently
 
@@ -63,17 +64,13 @@ class HostProvider:
         self.version = next(filter(None, (facts.machine.etcd_version for facts in hosts)), "")
         self.advice, self.preferred = RECOVERY, inventory.decisions.survivor
 
-    def find_voters(self, log: ClusterLog) -> tuple[int, Sequence[Wal]]:
-        """Return the number of voters and their WALs. Every host of the inventory counts as one."""
-        listed = (
-            facts.data.members
-            for facts in self.hosts
-            if facts.data and facts.data.log and not facts.data.membership_conflict
-        )
-        voters = max(
-            [len(self.inventory.etcd.hosts), *(sum(not one.is_learner for one in members) for members in listed)]
-        )
-        return voters, log.members
+    def find_voters(self, log: ClusterLog) -> list[Voters]:
+        """Return the voters that the files record. They may be outdated, so the inventory's hosts count as voters too."""
+        names = {wal.member.name for wal in log.members}
+        surveyed = [facts.data for facts in self.hosts if facts.data and facts.name in names]
+        databases = [data.db for data in surveyed if data.db and not data.membership_conflict]
+        snapshots = [data.raft for data in surveyed if data.raft]
+        return [Voters(len(self.inventory.etcd.hosts), log.members), *read_voters(log, databases, snapshots)]
 
     def close(self) -> None:
         self.cleanup.close()
