@@ -214,6 +214,24 @@ def test_one_rerun_removes_a_learner_that_the_forced_copy_has_kept(labs: Labs, t
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("members_left", [1, 0], ids=["forced start", "salvage"])
+def test_kubernetes_keys_from_before_many_other_writes(labs: Labs, members_left: int) -> None:
+    lab = labs(release="trixie")
+    write_pods(lab, SURVIVOR, 1)
+    for number in range(12):
+        put(lab, lab.host(SURVIVOR), b"/other/%d" % number, b"x" * 1_000_000)
+    lab.break_hosts(LOST, "destroyed")
+    options = []
+    if not members_left:
+        lab.break_hosts([SURVIVOR], "stopped")
+        (lab.data_directory(SURVIVOR) / "member/snap/db").write_bytes(b"damaged" * 10_000)
+        options = ["--to-revision=latest", "--accept-loss"]
+    done = run(lab, *options)
+    assert done.exit == 0, done.output
+    assert bumps_on(lab, SURVIVOR) == 1
+
+
+@pytest.mark.full
 def test_authentication_that_only_the_wal_enables(labs: Labs, tmp_path: Path) -> None:
     """The survivor gets its earlier database back, as if it had crashed before it applied `auth enable`."""
     lab = labs(release="trixie")

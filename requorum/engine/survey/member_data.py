@@ -15,6 +15,7 @@ from requorum.backups.snapshot_file import FileImage
 from requorum.engine.survey import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.data_dir import Crash, DataDir, inspect_data, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction, predict
@@ -168,6 +169,14 @@ def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int, *
     """
     with _unapplied(remote, facts, data, commit, may_vote=may_vote) as found:
         return _predict(remote, facts, found, commit)
+
+
+def has_unapplied_kubernetes_write(remote: Remote, facts: HostFacts, data: DataDir) -> bool:
+    """Return whether a write that only the WAL has is to a key of Kubernetes. Raises DataError and RemoteError."""
+    if data.unapplied_writes == 0:
+        return False
+    with _unapplied(remote, facts, data, data.last_keepable_index, may_vote=True) as unapplied:
+        return any(has_kubernetes_write(entry.data) for entry in unapplied.entries)
 
 
 def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDigests | None:

@@ -101,8 +101,8 @@ def _managers(value: bytes) -> list[str]:
 
 
 def has_kubernetes_write(segment: Content) -> bool:
-    """Return whether one of the last requests in a segment has a key that Kubernetes uses."""
-    end = segment.zeros_from if isinstance(segment, Padded) else len(segment)
+    """Return whether one of the last requests in a segment, or the data of one entry, has a key that Kubernetes uses."""
+    end = _used_bytes(segment)
     for prefix in KUBERNETES_PREFIXES:
         at = max(2, end - TAIL_BYTES)
         while (at := segment.find(prefix, at + 1, end)) > 0:
@@ -110,3 +110,12 @@ def has_kubernetes_write(segment: Content) -> bool:
                 return True
     release(segment)
     return False
+
+
+def is_searched_whole(segment: Content) -> bool:
+    """Return whether `has_kubernetes_write` sees every request in a segment."""
+    return _used_bytes(segment) <= TAIL_BYTES
+
+
+def _used_bytes(segment: Content) -> int:
+    return segment.zeros_from if isinstance(segment, Padded) else len(segment)

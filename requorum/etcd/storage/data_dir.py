@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
-from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write
+from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write, is_searched_whole
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.membership import (
     bootstrap_entries,
@@ -84,7 +84,9 @@ class DataDir:
     may_switch_auth: bool = False
     """One of those entries asks to enable or disable authentication, so the database may be wrong about it."""
     is_kubernetes: bool = False
-    """The WAL segments that were read have a write to a key of Kubernetes."""
+    """A recent write has a key of Kubernetes."""
+    has_older_writes: bool = False
+    """The store may have keys from writes that were not searched for `is_kubernetes`."""
     removal_index: int = 0
     """See `BootstrapDetector.removal_index`."""
     own_entries: frozenset[int] = frozenset()
@@ -448,6 +450,7 @@ def inspect_data(
         unapplied_writes=unapplied.writes if unapplied else None,
         may_switch_auth=unapplied is not None and switch in dict(unapplied.kinds),
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
+        has_older_writes=not (is_all_in_wal and all(is_searched_whole(content) for _, content in segments)),
         removal_index=detector.removal_index,
         own_entries=frozenset(detector.own_entries),
         user_keys=writes.keys,

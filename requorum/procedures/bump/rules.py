@@ -27,6 +27,7 @@ from requorum.facts.bump import (
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
 from requorum.inventory import Inventory
+from requorum.procedures.bump.facts import KeySearch
 
 
 def add_forced_bump(run: Run) -> Diagnosis:
@@ -49,8 +50,7 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
     if not is_lost and not survivor.forced_by_marker:
         return None, None
     wanted, recorded = run.inventory.etcd.bump_revision, bump_of(survivor)
-    # The WAL of a cluster that was just restored has no writes to tell by.
-    is_kubernetes = uses_kubernetes(run.inventory, reached) or any(one.bump for one in recorded_bumps([survivor]))
+    is_kubernetes = uses_kubernetes(run.inventory, reached) or recorded is not None
     is_new_force = is_lost and unfinished_join_rollback(reached) is None
     if recorded is not None and is_bumped(survivor):
         # Later voters may have acknowledged writes that the survivor lacks. That is a new outage, with its own bump.
@@ -68,6 +68,8 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         or bool(diagnosis.other_cluster or diagnosis.rejoined)
         or may_lose_writes(run.inventory, run.survey, survivor.name)
     )
+    if wanted is None and may_have_lost and not is_kubernetes:  # The search reads the whole database.
+        is_kubernetes = run.resource(KeySearch, KeySearch).has_kubernetes_keys(survivor)
     decide = partial(
         decide_bump,
         wanted,

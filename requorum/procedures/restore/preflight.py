@@ -16,6 +16,7 @@ from requorum.facts.marker import Restore
 from requorum.facts.restore import Stage, stage_of
 from requorum.inventory import Inventory
 from requorum.problems import Problem
+from requorum.procedures.bump.rules import uses_kubernetes
 from requorum.procedures.restore.rules import describe_losses
 
 
@@ -81,9 +82,10 @@ def _check_unchanged(facts: HostFacts) -> list[Problem]:
 
 def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> Bump:
     """Return the bump of a restore. One that has begun keeps its amount, whatever the inventory says now."""
+    is_kubernetes = snapshot.is_kubernetes or uses_kubernetes(inventory, reached)
     decided = decide_bump(
         inventory.etcd.bump_revision,
-        is_kubernetes=snapshot.is_kubernetes,
+        is_kubernetes=is_kubernetes,
         tools={facts.name: restore_tool_version(facts) for facts in reached if facts.name in restore.hosts},
         behind=max(snapshot.highest_revision, *map(_highest_revision, reached)) - snapshot.revision,
     )
@@ -92,9 +94,9 @@ def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore
     if not restore.token:
         return decided
     if restore.bump:
-        return Bump(restore.bump, is_kubernetes=snapshot.is_kubernetes)
+        return Bump(restore.bump, is_kubernetes=is_kubernetes)
     if decided.amount:
-        return Bump(0, Reason.DISABLED, "The restore was begun without a bump.", snapshot.is_kubernetes)
+        return Bump(0, Reason.DISABLED, "The restore was begun without a bump.", is_kubernetes)
     return replace(decided, problems=())
 
 

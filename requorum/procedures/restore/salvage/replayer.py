@@ -15,11 +15,11 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
+from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.inventory import Inventory
-from requorum.procedures.bump.rules import uses_kubernetes
 from requorum.procedures.restore.salvage.hosts import HostProvider
 from requorum.procedures.restore.salvage.sandbox import HostSandbox
 from requorum.procedures.restore.snapshots.source import SnapshotSource
@@ -200,8 +200,7 @@ class Replayer:
             base or Snapshot("", 0, "", 0, 0),
             label=" + ".join(filter(None, (replayed.base, replayed.wal))),
             notes=(*chosen.notes, *(losses if is_summed_up else ())),
-            is_kubernetes=bool(base and base.is_kubernetes)
-            or uses_kubernetes(run.inventory, list(run.reached.values())),
+            is_kubernetes=_has_kubernetes_keys(chosen),
             patroni=_find_patroni(chosen),
             replayed=replayed,
             highest_revision=highest_revision,
@@ -237,6 +236,12 @@ class Replayer:
                     self._cleanup.push(on_error.pop_all())
                     return result
         raise errors[0]
+
+
+def _has_kubernetes_keys(chosen: Replay) -> bool:
+    if chosen.base and chosen.base.is_kubernetes:
+        return True
+    return any(has_kubernetes_write(entry.data) for entry in chosen.entries)
 
 
 def _find_patroni(chosen: Replay) -> tuple[PatroniCluster, ...]:
