@@ -64,8 +64,9 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     begin_probe(cluster)
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
-        otherwise=f"Check etcd's log and the free disk space on the host:\n{host.etcd.log_command}\ndf -h\n"
-        f"{host.etcd.unexpected_start_advice}",
+        otherwise=host.etcd.log_advice_with(
+            "Check the free disk space there:", "df -h", host.etcd.unexpected_start_advice
+        ),
     ) as executor:
         executor.apply(operations.etcd.stop(host.facts))
         executor.apply(liveness_probe.remove_probe(host.facts))
@@ -167,7 +168,7 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
         return
     with postcondition(
         "the survivor accepts writes",
-        otherwise=f"Read etcd's log:\n{host.etcd.log_command}\nIf it reports NOSPACE, rerun. The new run frees space.",
+        otherwise=host.etcd.log_advice_with("If it reports NOSPACE, rerun. The new run frees space."),
     ):
         wait_until_writable(host.etcd)
         note("The cluster accepts writes again.", topic="writable")

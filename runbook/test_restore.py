@@ -90,9 +90,9 @@ def test_start_restored_cluster(cluster: Cluster) -> None:
     """Clients can write as soon as a quorum runs, so this is the point of no return."""
     restoration = api.Restoration(cluster)
     settings, size = restoration.settings, restoration.snapshot.size
-    otherwise = (
-        "A member waits for a quorum, so the cause may be on another host. Read etcd's log on each:\n"
-        f"{cluster.survivor.log_command}\nCorrect the fault, and rerun."
+    otherwise = cluster.survivor.log_advice_with(
+        "A member waits for a quorum, so the cause may be on another host. Check the log on each.",
+        "Correct the fault, and rerun.",
     )
     with action("remove the fences and start etcd on every host", otherwise=otherwise) as executor:
         executor.apply_concurrently(

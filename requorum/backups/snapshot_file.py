@@ -33,9 +33,11 @@ SOURCES = (
 
 
 class SnapshotError(Exception):
-    def __init__(self, problem: Problem) -> None:
+    def __init__(self, problem: Problem, *, offers_command: bool = False) -> None:
         super().__init__(problem)
         self.problem = problem
+        self.offers_command = offers_command
+        """The remedy has a command that reaches other data."""
 
 
 def damaged(label: str, reason: str, remedy: str = ANOTHER_COPY) -> SnapshotError:

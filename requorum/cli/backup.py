@@ -94,7 +94,7 @@ def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document)
         remedies = list(dict.fromkeys(problem.remedy for problem in error.problems))
         return _give_up(document, REFUSED if error.is_refusal else FAILED, reasons, remedies)
     except LockedError as error:
-        return _give_up(document, REFUSED, [str(error)], [error.advice.replace("--reports", "--to")])
+        return _give_up(document, REFUSED, [str(error)], [error.advice])
     except (OSError, JournalError) as error:
         reason = f"{location} cannot be written: {getattr(error, 'strerror', '') or error}."
         advice = "Check the permissions and free space there and in TMPDIR, or choose another place with --to."

@@ -30,6 +30,8 @@ class RestorePlan:
     """What `--restore` names or a replay makes; None if there is none, or if it is unusable."""
     is_already_restored: bool = False
     """The cluster already comes from that snapshot. The verdict is an ordinary one."""
+    has_salvage_command: bool = False
+    """A refusal offers a command that takes the members' files into account."""
     is_salvage: bool = False
     """The snapshot is to come from a replay, even if no option has asked for one."""
     survey: Survey | None = field(default=None, compare=False, repr=False)

@@ -31,6 +31,10 @@ class Routine(str):
     __slots__ = ()
 
 
+class LogAdvice(str):
+    """Advice to read etcd's service log. A step that fails with it also quotes that log."""
+
+
 def lines(*parts: str) -> str:
     """Return the parts that are not empty, one per line."""
     return "\n".join(filter(None, parts))

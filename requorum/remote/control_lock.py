@@ -26,6 +26,8 @@ class Lock:
     """The lock for one cluster in one reports directory. The file names the owner and the owner's machine."""
 
     path: Path
+    option: str = "--reports"
+    """The option that chooses the directory."""
 
     def take(self, owner: str, *, seconds: float) -> IO[str]:
         """Take the lock for a new run, and return the open file that holds it. Workers may then share it.
@@ -54,7 +56,8 @@ class Lock:
             if machine and machine != socket.gethostname():  # that process cannot be checked from here
                 raise LockedError(
                     f"Another run is in progress: {holder}, process {pid} on {machine}.",
-                    f"Wait until it has ended, or stop it there.\nIf {machine} is down, choose another directory with --reports.",
+                    "Wait until it has ended, or stop it there.\n"
+                    f"If {machine} is down, choose another directory with {self.option}.",
                 )
             if pid.isdigit() and start_time(int(pid)) == started:
                 raise LockedError(

@@ -29,7 +29,7 @@ from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxL
 from requorum.problems import Problem
 from requorum.remote import temp_directory
 from requorum.salvage.advice import Advice
-from requorum.salvage.sandbox import FLAGS, OF_ONE_BASE, Sandbox
+from requorum.salvage.sandbox import FLAGS, OF_ONE_BASE, ReplayError, Sandbox
 
 _PEERS = {name: f"unix://{name}:0" for name in PEERS}
 """etcd takes `HOST:PORT` as the name of a socket in its working directory."""
@@ -71,7 +71,9 @@ class LocalSandbox(Sandbox):
         except SnapshotError as error:
             if error.problem.code not in OF_ONE_BASE:
                 raise
-            reason = error.problem.summary.partition("\n")[2] or "It refused a write, or has other keys or revisions."
+            reason = "It refused a write, or has other keys or revisions."
+            if isinstance(error, ReplayError) and error.reason:
+                reason = error.reason
             summary = f"A copy of the snapshot does not work with etcd {self.version}.\n{reason}"
             remedy = f"Add the path of another copy of the data, or {self._advice.alternatives}"
             raise SnapshotError(Problem("replay-failed", "", summary, remedy)) from None

@@ -35,6 +35,14 @@ _ENTRIES_PER_SECOND = 200
 _STACK_TRACE = re.compile(r',"stacktrace":"[^"]*"')
 
 
+class ReplayError(SnapshotError):
+    """The sandbox has failed. `reason` has etcd's errors."""
+
+    def __init__(self, problem: Problem, reason: str) -> None:
+        super().__init__(problem)
+        self.reason = reason
+
+
 class Sandbox(ABC):
     """A place where an etcd of some version runs in isolation. `host` is empty for this machine."""
 
@@ -119,7 +127,7 @@ class Sandbox(ABC):
         reason = recorded_errors(_STACK_TRACE.sub("", error)).strip()[:1500]
         summary = f"The WAL could not be replayed in a sandbox with etcd {self.version}.\n{reason}"
         usual = f"If the message points to this host, correct that and rerun. Otherwise {self._advice.alternatives}"
-        return SnapshotError(Problem("replay-failed", self._host, summary, remedy or usual))
+        return ReplayError(Problem("replay-failed", self._host, summary, remedy or usual), reason)
 
 
 def _above(index: int, entries: Iterable[Entry]) -> Iterator[Entry]:

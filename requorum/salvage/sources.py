@@ -198,7 +198,8 @@ class Sources:
         verified = (base.snapshot for base in self._backups(self._wals.read()) if base.snapshot)
         backup = max(verified, key=lambda one: one.revision, default=Snapshot("", 0, "", 0, 0))
         if not last_resort.keeps_more(found.rescue, backup.label, backup.revision, backup.key_count):
-            raise SnapshotError(replace(refusal.problem, remedy=lines(self._offer(found), refusal.problem.remedy)))
+            remedy = lines(self._offer(found), refusal.problem.remedy)
+            raise SnapshotError(replace(refusal.problem, remedy=remedy), offers_command=True)
         if not backup.label:
             return found
         restore = self._advice.command(None, backup.label, accept_loss=True)
@@ -304,12 +305,15 @@ class Sources:
             other = self.choose(target)
         except SnapshotError as refusal:
             offer = refusal.problem.remedy
+            offers_command = refusal.offers_command
         else:
             if other.revision == failed.revision and not (other.rescue and other.may_lose):
                 return other
             earlier = self._advice.command(RESCUE if other.rescue else other.revision)
             offer = lines(f"Without {failed.base.label}, revision {other.revision} can be reached:", command(earlier))
-        raise SnapshotError(replace(error.problem, remedy=lines(error.problem.remedy, offer)))
+            offers_command = True
+        remedy = lines(error.problem.remedy, offer)
+        raise SnapshotError(replace(error.problem, remedy=remedy), offers_command=offers_command)
 
     def exclude(self, snapshot: Snapshot, reason: str) -> None:
         """Never choose this base again, for example because etcd has failed on it. `reason` is a sentence."""
@@ -521,7 +525,7 @@ class Sources:
             reaches += self._widest(everything, _usable(self._discovered()))
         summary = lines(*dict.fromkeys([problem.summary, *damage, *self._describe_unread()]))
         remedy = findings.offer(reaches, alone, self._given, target, self._advice)
-        return SnapshotError(replace(problem, summary=summary, remedy=remedy))
+        return SnapshotError(replace(problem, summary=summary, remedy=remedy), offers_command=bool(reaches or alone))
 
 
 def find_writer(chosen: Replay, provider: Provider) -> str:

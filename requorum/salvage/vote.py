@@ -49,7 +49,7 @@ class Vote:
             remedy = lines(
                 "No majority shows which is right. To keep the keys of one member, run its command:", *choices
             )
-            raise SnapshotError(Problem("members-differ", "", found.describe(), remedy))
+            raise SnapshotError(Problem("members-differ", "", found.describe(), remedy), offers_command=True)
 
     def _newest_intact(self) -> dict[Member, Base]:
         bases = self._provider.bases

@@ -28,7 +28,8 @@ class DirectoryStore(Store):
     @contextmanager
     def locked(self) -> Iterator[None]:
         self.location.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with Lock(self.location / f".{self.cluster}.lock").take(f"a backup to {self.location}", seconds=0):
+        lock = Lock(self.location / f".{self.cluster}.lock", option="--to")
+        with lock.take(f"a backup to {self.location}", seconds=0):
             for path in self.location.iterdir():
                 if path.suffix == PARTIAL and is_backup_name(path.stem, self.cluster):
                     shutil.rmtree(path, ignore_errors=True)

@@ -94,13 +94,13 @@ def loss_with_quorum(
         return Loss(lines(f"Unknown. {why}", "Its members may have been emptied."))
     if never_joined and anchor.api.status is not None:
         names = ", ".join(never_joined)
+        position = f", which is at revision {anchor.api.status.revision}"
         text = lines(
-            f"Unknown. {names} never took part in the running cluster, which is at revision "
-            f"{anchor.api.status.revision}.",
+            f"Unknown. {names} never took part in the running cluster{position}.",
             "If your cluster was at a higher revision, do not continue.",
             f"In that case emptied hosts have bootstrapped this one, and your data is only on {names}.",
         )
-        return Loss(text)
+        return Loss(text, volatile=(position,))
     membership = _Membership(frozenset(m.id for m in listed.members))
     was_forced = any(
         not membership.predates_force(f.forced_by, _peer_addresses(f), default=False)

@@ -39,6 +39,16 @@ class Loss:
     """Members that are replaced may have writes that the others lack."""
     left_out: tuple[str, ...] = ()
     """The hosts with another history that a salvage does not use."""
+    volatile: tuple[str, ...] = ()
+    """The parts of the text that change while nothing more is lost, such as a time from a log or a live revision."""
+
+    @property
+    def stable_lines(self) -> list[str]:
+        """The text without its volatile parts, as a plan records it."""
+        text = str(self)
+        for part in self.volatile:
+            text = text.replace(f"\n{part}", "").replace(part, "")
+        return text.splitlines()
 
     def __bool__(self) -> bool:
         return bool(str(self))

@@ -282,7 +282,8 @@ def loss_if_forced(survivor: Candidate, lacks: str = "") -> Loss:
     else:
         entries = survivor.tail.description if survivor.tail else f"{discarded} entries"
         known = f"The uncommitted WAL entries of {name} are lost, because of `keep_tail: false`: {entries}."
-    return Loss(lines(lacks, known), Unread.UNKNOWN, _describe_leader_loss(survivor))
+    leader_loss = _describe_leader_loss(survivor)
+    return Loss(lines(lacks, known), Unread.UNKNOWN, leader_loss, volatile=(leader_loss,))
 
 
 def _describe_leader_loss(survivor: Candidate) -> str:

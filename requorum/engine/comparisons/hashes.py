@@ -17,6 +17,7 @@ from requorum.backups.key_store import with_bump_record
 from requorum.changes.backup import saved_hash
 from requorum.changes.sandbox_restore import checksum_query, hash_script, hashkv_query
 from requorum.diagnosis.preflight.capacity import database_bytes
+from requorum.diagnosis.wording import LogAdvice
 from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.backend import Db
 from requorum.facts.bump import ForcedCopy
@@ -96,7 +97,7 @@ def _parse(facts: HostFacts, result: Result) -> Hash:
             raise ValueError(result.stderr.strip() or f"exit {result.exit}")
         return parse_hash(result.stdout)
     except ValueError as error:
-        advice = f"Check etcd's service log on {facts.name}:\n{facts.advisor.log_command(facts)}"
+        advice = LogAdvice(f"Check etcd's service log on {facts.name}:\n{facts.advisor.log_command(facts)}")
         raise UnexpectedOutputError(facts.name, expected="a hash", found=str(error), advice=advice) from None
 
 

@@ -55,7 +55,7 @@ class Learner:
         reason = self._obstacle() if self._cluster.run.mode == "recovery" else ""
         if not reason:
             return []
-        remedy = f"{self._etcd.log_advice}\nFix the cause and rerun.\n{LEAVE_OUT}"
+        remedy = self._etcd.log_advice_with("Fix the cause and rerun.", LEAVE_OUT)
         if self._has_other_data:
             remedy = lines(
                 "Rerun to join this host again. If it differs again, the survivor's WAL does not reproduce its database.",

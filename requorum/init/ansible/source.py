@@ -132,9 +132,8 @@ def _from_ini(path: Path, text: str) -> Source:
     try:
         parsed = ini.parse(text)
     except MalformedError as error:
-        expected, _, found = str(error).partition(", found ")
-        is_harmless = expected.endswith(("a range", "declared in this file"))  # other lines may contain a password
-        raise InitError(f"{path}:{error.line}: {expected}{f', found {found}' * is_harmless}.") from None
+        fault = str(error) if error.quotes_only_name else f"expected {error.expected}"
+        raise InitError(f"{path}:{error.line}: {fault}.") from None
     source = Source(path)
     for name in parsed.headers:
         source.add_group(name)

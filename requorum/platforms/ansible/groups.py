@@ -11,9 +11,12 @@ MAX_MEMBERSHIPS = 200_000
 class MalformedError(ValueError):
     """Ansible could not read the file either, or would misread it."""
 
-    def __init__(self, line: int, expected: str, found: str) -> None:
+    def __init__(self, line: int, expected: str, found: str, *, quotes_only_name: bool = False) -> None:
         super().__init__(f"expected {expected}, found {found}")
         self.line = line
+        self.expected = expected
+        self.quotes_only_name = quotes_only_name
+        """What was found is a host or a group. Any other part of a line may contain a password."""
 
 
 class TooLargeError(MalformedError):

@@ -61,7 +61,9 @@ def parse(text: str) -> Groups:
             groups.children.setdefault(group, []).append(child[1])
     for name, number in {**vars_lines, **child_lines}.items():
         if name not in declared:
-            raise MalformedError(number, "a group that is declared in this file", f"{name}, which is not")
+            raise MalformedError(
+                number, "a group that is declared in this file", f"{name}, which is not", quotes_only_name=True
+            )
     return groups
 
 
@@ -76,7 +78,7 @@ def _host(raw: str, number: int, group: str) -> Entry:
     try:
         hosts = expand(words[0])
     except PatternError as error:
-        raise MalformedError(number, "a host name or a range", redact_log(str(error))) from None
+        raise MalformedError(number, "a host name or a range", redact_log(str(error)), quotes_only_name=True) from None
     variables = []
     for word in words[1:]:
         name, equals, value = word.partition("=")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import re
 import shlex
 from collections.abc import Iterable, Sequence
 
@@ -30,7 +29,7 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
     return Basis(
         verdict=diagnosis.verdict.value,
         survivor=procedure.survivor,
-        data_loss=_stable_loss(diagnosis.loss),
+        data_loss=diagnosis.possible_loss.stable_lines,
         roles={name: _roles_of(name, run) for name in run.inventory.all_names},
         cluster_id=_cluster_id(survivor) if survivor else "",
         members=list(member_lines(survivor)) if survivor else [],
@@ -56,12 +55,6 @@ def _roles_of(name: str, run: Run) -> list[str]:
         "unreachable": run.all_hosts.keys() - run.all_reached.keys(),
     }
     return [role for role, names in hosts.items() if name in names]
-
-
-def _stable_loss(loss: str) -> list[str]:
-    """Return the possible data loss without what moves while nothing is lost: a time from a log, a live revision."""
-    lines = (line for line in loss.splitlines() if "lost its leader" not in line)
-    return [re.sub(r", which is at revision \d+", "", line) for line in lines]
 
 
 def _cluster_id(facts: HostFacts) -> str:

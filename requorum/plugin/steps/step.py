@@ -17,6 +17,7 @@ from requorum.backups.format import sha256_of
 from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
 from requorum.diagnosis.ending import describe_ending
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.wording import LogAdvice
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
@@ -255,7 +256,7 @@ def journal_failure(error: JournalError, context: StepContext) -> Failure:
 def _with_logged_errors(failure: Failure, run: Run) -> Failure:
     """Add how etcd has ended during this run, or else its last errors, if the failure's advice shows its service log."""
     facts, errors = run.reached.get(failure.host), list[str]()
-    if facts is not None and facts.advisor.log_command(facts) in failure.advice:
+    if facts is not None and any(isinstance(advice, LogAdvice) for advice in failure.next_steps):
         with suppress(RemoteError, JournalError):  # The failure itself matters more.
             ended = replace(facts, ending=run.surveyor.ending(facts))
             if ended.ending and ended.ending.at > facts.machine.clock:

@@ -359,6 +359,7 @@ def test_the_description_of_the_loss() -> None:
     kept, _, leader = str(loss_if_forced(one)).splitlines()
     assert kept == "Every acknowledged write in the WAL of etcd-0.example.com is kept."
     assert leader == "etcd-0.example.com lost its leader at 2025-11-25 09:13:20 UTC."
+    assert loss_if_forced(one).stable_lines == [kept, Unread.UNKNOWN.value]
     assert Unread.UNKNOWN.value in str(loss_if_forced(one))
     assert "or that the lost majority overwrote, may appear" in describe_uncommitted(one)[-1]
     [other] = candidates([facts(0, data=data(0))], keep_tail=False)

@@ -118,8 +118,9 @@ def test_an_owner_on_another_machine_blocks_a_new_run_at_once(path: Path, start:
     start("share()")
     path.write_text("4242424@other-desk 123 run r1 by bob@other-desk\n")
     started_at = time.monotonic()
-    with pytest.raises(LockedError, match="run r1 by bob@other-desk, process 4242424 on other-desk"):
-        Lock(path).take("ada@desk", seconds=30)
+    with pytest.raises(LockedError, match="run r1 by bob@other-desk, process 4242424 on other-desk") as refused:
+        Lock(path, option="--to").take("ada@desk", seconds=30)
+    assert refused.value.advice.endswith("another directory with --to.")
     assert time.monotonic() - started_at < 5
 
 

@@ -51,7 +51,8 @@ class SalvageProcedure(RestoreProcedure):
             return found
         is_automatic = not salvage.may_have_data_elsewhere(run.inventory, reached)
         if run.mode == "checks" or not is_automatic:
-            return salvage.with_offer(found, salvage.describe_offer(is_automatic=is_automatic))
+            found = salvage.with_offer(found, salvage.describe_offer(is_automatic=is_automatic))
+            return found.with_plan(RestorePlan(has_salvage_command=True))
         return self._begin(ordinary, asked, None)
 
     def _begin(self, ordinary: Callable[[], Diagnosis], asked: Replayed, given: Snapshot | None) -> Diagnosis:
@@ -68,7 +69,7 @@ class SalvageProcedure(RestoreProcedure):
             if not asked.to_revision:  # The damage is the cause, and a snapshot is the next step.
                 has_advice = error.problem.code != "nothing-to-replay"
                 problem = error.problem if has_advice else replace(error.problem, remedy="")
-                return ordinary().refused([problem])
+                return ordinary().refused([problem]).with_plan(RestorePlan(has_salvage_command=error.offers_command))
             found = refusal(error.problem)
         found = found.with_plan(replace(found.plan(RestorePlan), is_salvage=True))
         loss = found.possible_loss

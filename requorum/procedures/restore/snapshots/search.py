@@ -23,6 +23,7 @@ from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
 from requorum.backups.snapshot_file import SnapshotError, read_local
 from requorum.backups.stores.base import StoreError
 from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
+from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.backend import Db, read_db
@@ -70,7 +71,7 @@ def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Itera
     if isinstance(inventory.backup.to, S3Url) and not failure:
         searched.append(str(inventory.backup.to))
     # A salvage has compared the snapshots with the members' files, so its command is the better one.
-    has_command = any("\n  " in problem.remedy for problem in diagnosis.problems if not problem.host)
+    has_command = diagnosis.plan(RestorePlan).has_salvage_command
     found = [*search_backups(inventory, remotes, runs), *stored]
     listed = describe_found(found, searched, recommends=not has_command)
     if not found and not has_command and old.code == "no-usable-data":

@@ -15,6 +15,7 @@ import pytest
 from requorum.backups.catalog import Pruned, prune
 from requorum.backups.format import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
 from requorum.backups.stores.directory import DirectoryStore
+from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load
@@ -202,3 +203,13 @@ def test_the_refusal_says_where_nothing_was_found(tmp_path: Path) -> None:
 def test_no_other_verdict_searches(tmp_path: Path) -> None:
     remote, found = FakeRemote(), diagnose(builders.inventory(), survey(healthy(0), healthy(1), healthy(2)))
     assert (suggested(tmp_path, remote, found), remote.asked) == (found, [])
+
+
+@pytest.mark.parametrize("has_salvage_command", [False, True])
+def test_a_restore_is_recommended_unless_a_salvage_has_a_command(tmp_path: Path, has_salvage_command: bool) -> None:
+    given = inventory(to=tmp_path / "to")
+    found = diagnose(given, survey(emptied(0), emptied(1), emptied(2)))
+    found = found.refused([Problem("example", "", "A disk has failed.", "Run:\n  dmesg")])
+    found = found.with_plan(RestorePlan(has_salvage_command=has_salvage_command))
+    advice = "\n".join(suggest_snapshots(found, given, [], tmp_path / "runs").advice)
+    assert ("If you have one elsewhere" in advice) != has_salvage_command
