@@ -72,11 +72,28 @@ def _is_complete(wal: Wal, own: Sequence[Base]) -> bool:
 
 def describe_damage(log: ClusterLog, bases: Sequence[Base], mismatches: Mapping[Base, str]) -> list[str]:
     applied = {base.source: base.index for base in bases}
-    stopped = [wal for wal in log.members if not wal.member.is_serving]
-    clauses = {wal.label: wal.remains.find_damage(applied.get(f"{wal.snap_label}/db", 0)) for wal in stopped}
-    found = [f"The WAL {label} is damaged: {clause}." for label, clause in clauses.items() if clause]
-    found += [base.fault or mismatches.get(base, "") for base in bases if not base.is_in_use]
-    return list(dict.fromkeys(filter(None, found)))
+    damage = {}
+    for wal in log.members:
+        if not wal.member.is_serving and (clause := wal.remains.find_damage(applied.get(f"{wal.snap_label}/db", 0))):
+            damage[wal.label] = f"The WAL {wal.label} is damaged: {clause}."
+    for base in bases:
+        if not base.is_in_use and (fault := base.fault or mismatches.get(base)):
+            damage[base.source] = fault
+    return _say_once(damage)
+
+
+def _say_once(sentences: Mapping[str, str]) -> list[str]:
+    """Return the sentences about some files, by their labels. Those that differ only in the label are merged."""
+    alike: dict[str, list[str]] = {}
+    for label, sentence in sentences.items():
+        alike.setdefault(sentence.replace(label, ""), []).append(label)
+    merged = []
+    for first, *others in alike.values():
+        sentence = sentences[first]
+        if named := [label for label in others if sentences[label] != sentence]:
+            sentence += f" The same is true of {', '.join(named)}."
+        merged.append(sentence)
+    return merged
 
 
 def describe_unread(sources: Sequence[str]) -> list[str]:

@@ -145,10 +145,12 @@ def describe_inputs(inputs: Sequence[Input], sources: Sources) -> list[str]:
     """Return the remarks about the inputs, and the damage that stops etcd's start but not a salvage."""
     logs = {wal.member.name: wal.remains.log for wal in sources.provider.wals.read().members}
     notes = [note for one in inputs for note in one.notes]
-    for one in inputs:
-        if log := logs.get(one.label):
-            notes += (f"{one.label}: {sentence}" for sentence in find_start_damage(one, log))
-    return notes
+    affected: dict[str, list[str]] = {}
+    for member in inputs:
+        if log := logs.get(member.label):
+            for sentence in find_start_damage(member, log):
+                affected.setdefault(sentence, []).append(member.label)
+    return notes + [f"{', '.join(labels)}: {sentence}" for sentence, labels in affected.items()]
 
 
 def decisions_for(chosen: Replay) -> Decisions:

@@ -408,3 +408,11 @@ def _try_promotion(leader: Member, member_id: str) -> bool:
     except BUSY:
         return False
     return True
+
+
+def test_the_same_damage_is_described_once(home: Home) -> None:
+    for name in ("alike-0", "alike-1", "alike-2"):
+        (home.copy("data", name) / "member/snap/db").write_bytes(bytes(1 << 16))
+    found = home.run("salvage alike-0 alike-1 alike-2 -o alike.db --etcd ./etcd")
+    [warning] = [text for text in found["warnings"] if "is damaged" in text]
+    assert all(f"alike-{number}/" in warning for number in range(3))
