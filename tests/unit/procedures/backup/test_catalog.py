@@ -157,6 +157,7 @@ def suggested(tmp_path: Path, remote: FakeRemote, found: Diagnosis | None = None
 def test_the_refusal_has_one_restore_command(tmp_path: Path, offer: str) -> None:
     write(tmp_path / "host/nightly.db", Sample("3.4.23").snapshot(), 2)
     found = diagnose(inventory(), survey(emptied(0), emptied(1), emptied(2)))
+    found = found.with_plan(RestorePlan(has_salvage_command=bool(offer)))
     found = suggested(tmp_path, FakeRemote(), found.refused([Problem("wal-gap", "", "A gap.", offer)], first=True))
     [command] = [line for text in found.advice for line in text.splitlines() if re.match(r"  .*--restore", line)]
     assert command.endswith("x.db" if offer else "nightly.db")
