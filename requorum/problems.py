@@ -1,10 +1,45 @@
-"""Findings as values."""
+"""Findings as values, and the gate for their advice.
+
+Invariant: advice gives up a member or its data only if its problem has evidence for that. Operators paste the commands
+that Requorum prints. That no cause was found is not evidence.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from enum import Enum, auto
 
 from requorum.decisions import UNDECIDED, Decisions
+
+REBUILD = Decisions(accept_loss=True)
+"""What the gate takes a restore or a salvage for: it gives up the data that the members have now."""
+
+_WITHHELD = "Nothing shows that giving up a member or its data would help, so no command is recommended for that."
+
+
+class Evidence(Enum):
+    """An observation that can justify giving up a member or its data."""
+
+    DAMAGED_DATA = auto()
+    """Data cannot be read, or etcd cannot continue with it."""
+    MISSING_DATA = auto()
+    """Data that a member had is not in its data directory."""
+    CONFLICTING_DATA = auto()
+    """Hosts have data that cannot be part of one cluster, so some of it has to go."""
+    UNREACHABLE_HOST = auto()
+    OPERATOR_REQUEST = auto()
+    """The operator has already asked for a restore, a replacement or a survivor. The advice completes that request."""
+
+
+def may_advise(decisions: Decisions, evidence: Evidence | None) -> bool:
+    """Return whether Requorum may print a command with these flags. Every `Problem` passes its advice through this gate."""
+    if decisions.lost and evidence not in (Evidence.UNREACHABLE_HOST, Evidence.DAMAGED_DATA, Evidence.MISSING_DATA):
+        return False
+    if decisions.replace and evidence not in (Evidence.DAMAGED_DATA, Evidence.CONFLICTING_DATA):
+        return False
+    if decisions.survivor or decisions.accept_loss:
+        return evidence is not None
+    return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +60,19 @@ class Problem:
     """What to do. Each command is on a line of its own, ready to paste."""
     decisions: Decisions = UNDECIDED
     """The flags with which the run can continue. A refusal adds those of all its problems to one command."""
+    evidence: Evidence | None = None
+    """Why a member or its data may be given up. Without it, such `decisions` are withheld, together with their remedy."""
+
+    def __post_init__(self) -> None:
+        if not may_advise(self.decisions, self.evidence):
+            object.__setattr__(self, "decisions", UNDECIDED)
+            object.__setattr__(self, "remedy", _WITHHELD)
+
+    def offering(self, decisions: Decisions, *advice: str) -> Problem:
+        """Return the problem with lines that mention these flags as an alternative, if the evidence allows them."""
+        if not may_advise(decisions, self.evidence):
+            return self
+        return replace(self, remedy="\n".join(filter(None, (self.remedy, *advice))))
 
     @property
     def headline(self) -> str:

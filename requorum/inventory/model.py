@@ -157,6 +157,16 @@ class Inventory:
         """The `etcd:` section as the file has it, without the flags."""
         return self.before_decisions or self.etcd
 
+    @property
+    def flag_accepts_loss(self) -> bool:
+        """Whether `--accept-loss` applies. The riskiest losses need the flag, because a key may be left from another outage."""
+        return self.decisions.accept_loss
+
+    @property
+    def flag_or_key_accepts_loss(self) -> bool:
+        """Whether `--accept-loss` applies, or the inventory has `accept_loss: true`."""
+        return self.etcd.accept_loss
+
     def with_identities(self, paths: tuple[Path, ...]) -> Inventory:
         return replace(self, backup=replace(self.backup, identities=paths))
 

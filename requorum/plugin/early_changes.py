@@ -78,7 +78,7 @@ def find_sources(run: Run) -> dict[str, Process | str]:
     reached, inventory = list(run.reached.values()), run.inventory
     if run.mode != "recovery" or run.approved_plan or run.is_restoring:
         return {}
-    sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.decisions.accept_loss)}
+    sources: dict[str, Process | str] = {**processes_to_save(reached, accepts_loss=inventory.flag_accepts_loss)}
     if sources and _has_undecided_clusters(run):  # One that serves may be unrelated, and in the inventory by mistake.
         sources = {name: source for name, source in sources.items() if not run.reached[name].api.is_healthy}
     if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):

@@ -18,7 +18,7 @@ from requorum.engine.run import Run
 from requorum.engine.survey.describe import describe_host, is_past_no_return, leader_lost_at, member_state
 from requorum.engine.survey.surveyor import ReprovisionedError
 from requorum.facts.host import UnreachableHost
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.registry import Procedures
@@ -130,7 +130,13 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
 def _with_outlook(run: Run, errors: Sequence[ReprovisionedError]) -> ReprovisionedError:
     """Return the first error, with the other blank hosts, the later problems and the command in its advice."""
     problems = [
-        Problem("host-not-declared-lost", error.host, as_sentence(error.found), decisions=Decisions(lost=(error.host,)))
+        Problem(
+            "host-not-declared-lost",
+            error.host,
+            as_sentence(error.found),
+            decisions=Decisions(lost=(error.host,)),
+            evidence=Evidence.MISSING_DATA,
+        )
         for error in errors
     ]
     first, hosts = errors[0], [error.host for error in errors]

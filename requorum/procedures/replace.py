@@ -15,7 +15,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.restart import RestartPlan
 from requorum.diagnosis.wording import rerun_with
 from requorum.facts.marker import RepairWork
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.procedures.base import Item
 from requorum.procedures.repair import Repair
 
@@ -71,9 +71,8 @@ class ReplaceMembers(Repair):
         for host in self.run.inventory.etcd.hosts:
             if host.name in reasons and not host.lost:
                 lost = Decisions(lost=(host.name,))
-                yield Problem(
-                    "data-damaged", host.name, reasons[host.name], f"To replace it, {rerun_with(lost)}.", lost
-                )
+                remedy = f"To replace it, {rerun_with(lost)}."
+                yield Problem("data-damaged", host.name, reasons[host.name], remedy, lost, Evidence.DAMAGED_DATA)
             elif host.replace and host.name in found.members:
                 summary = f"It cannot be replaced, because this runbook lacks {self.steps_file}."
                 yield Problem("repair-unknown", host.name, summary, "Use the runbook of this version of Requorum.")

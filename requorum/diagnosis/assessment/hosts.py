@@ -173,10 +173,8 @@ def _find_fault(
         if host.lost or data.unread or data.busy or facts.machine.data_hidden:
             return ""
         is_redundant = _is_in_quorum(facts, data, healthy) if healthy else _is_on_disk(facts, data, current, sound)
-        flags = inventory.decisions
-        is_loss_accepted = flags.accept_loss and flags.survivor in [
-            f.name for f in current if has_history(f) and not is_damaged(f)
-        ]
+        undamaged = [other.name for other in current if has_history(other) and not is_damaged(other)]
+        is_loss_accepted = inventory.flag_accepts_loss and inventory.decisions.survivor in undamaged
         return UNREADABLE if is_redundant else DAMAGED_MAY_HAVE_MORE if is_loss_accepted else ""
     # If peers contradict the newest data, it is they who may be wrong.
     if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):

@@ -30,7 +30,7 @@ from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.parsing.urls import THIS_MACHINE, host_of
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 
 @dataclass(frozen=True)
@@ -105,7 +105,7 @@ class Selection:
 
 def is_loss_accepted(inventory: Inventory) -> bool:
     """Return whether the operator has named a survivor and accepts the loss of what it lacks."""
-    return bool(inventory.etcd.survivor) and inventory.etcd.accept_loss
+    return bool(inventory.etcd.survivor) and inventory.flag_or_key_accepts_loss
 
 
 def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> Selection:
@@ -139,7 +139,7 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
         found = replace(found, settled=tuple(earlier))
     else:
         found = replace(found, others=found.others + keeping(kept, histories=group_by_history(earlier)).others)
-    is_decided = chosen is not None and (inventory.etcd.accept_loss or not found.losing)
+    is_decided = chosen is not None and (inventory.flag_or_key_accepts_loss or not found.losing)
     if not unrelated and (is_decided or not (needs_choice or found.losing)):
         return found
     best = _recommend(inventory, originals, keeping)
@@ -194,7 +194,7 @@ def ask_for_choice(found: Selection, flags: Decisions, advice: str = "") -> Prob
         f"To keep the data of {flags.survivor}, {rerun_with(flags)}.",
         f"The data on {names_of(found.discarded)} is then backed up and moved aside. It is not merged.",
     )
-    return Problem(code, "", summary, remedy, flags)
+    return Problem(code, "", summary, remedy, flags, Evidence.CONFLICTING_DATA)
 
 
 def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list[HostFacts]:
@@ -256,7 +256,7 @@ def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) ->
         for one, lacks in found.others
         if lacks.is_loss and one.best.cluster_id != kept.best.cluster_id
         if urls(one).isdisjoint(related)
-        and (one.best.processes or not (lacks.has_common_key or inventory.decisions.accept_loss))
+        and (one.best.processes or not (lacks.has_common_key or inventory.flag_accepts_loss))
         for name in one.names
         if not inventory.host(name).replace
     )

@@ -18,7 +18,7 @@ from requorum.diagnosis.wording import lines, rerun_with
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import Agreement, HostFacts
 from requorum.inventory import Inventory
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 DIFFERS = "Its data differs from that of the members that stay."
 HAS_MORE = "Its data differs, and may include writes that the members that stay lack."
@@ -53,7 +53,7 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
     rejected = {name: HAS_MORE if name in richer else DIFFERS for group in others for name in group.hosts}
     if has_alarm or kept != majority:
         rejected |= {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
-    is_undecided = richer and not inventory.etcd.accept_loss
+    is_undecided = richer and not inventory.flag_or_key_accepts_loss
     return Disagreement(hosts, evidence, rejected, (_may_lose(kept, richer),) if is_undecided else ())
 
 
@@ -97,6 +97,7 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
             "The members that differ from it are backed up and replaced.",
         ),
         min(choices, key=lambda choice: choice.accept_loss),
+        Evidence.CONFLICTING_DATA,
     )
 
 
@@ -111,4 +112,5 @@ def _may_lose(kept: Agreement, richer: Sequence[str]) -> Problem:
             f"To keep that of {richer[0]} instead, {rerun_with(Decisions(survivor=richer[0], accept_loss=True))}.",
         ),
         accept,
+        Evidence.CONFLICTING_DATA,
     )

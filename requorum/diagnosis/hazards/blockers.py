@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.decisions import Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.other_process import find_other_processes, member_processes, other_processes
 from requorum.diagnosis.preflight.authentication import denial
@@ -16,9 +16,9 @@ from requorum.diagnosis.verdict.unreachable import (
     describe_listeners,
     is_declared_lost,
     is_listening,
-    login_advice,
     reached_hosts,
     unreachable_member_problem,
+    with_login_advice,
 )
 from requorum.diagnosis.wording import RERUN, command, lines, names_of, rerun_with, set_lost
 from requorum.etcd.config.model import split_urls
@@ -29,7 +29,7 @@ from requorum.facts.state.v2_api import MANUAL_V2_ADVICE
 from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 _ACCESS_SETTINGS = (
     "advertise-client-urls", "listen-client-urls", "cert-file", "trusted-ca-file", "peer-cert-file", "client-cert-auth",
@@ -142,7 +142,7 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
     }
     by_survivor = {marker.survivor: marker for marker in markers.values()}
     was_forced = any(facts.forced_by for facts in reached_hosts(survey))
-    is_decided = inventory.decisions.survivor and (inventory.decisions.accept_loss or not was_forced)
+    is_decided = inventory.decisions.survivor and (inventory.flag_accepts_loss or not was_forced)
     if len(by_survivor) > 1 and len({marker.recovery for marker in markers.values()}) > 1 and not is_decided:
         summary = lines(
             "The hosts have markers of different recoveries.",
@@ -153,7 +153,7 @@ def other_recovery(inventory: Inventory, survey: Survey, members: Collection[str
         if name := inventory.etcd.survivor or (latest if latest in usable else next(iter(usable), "")):
             keep = Decisions(survivor=name, accept_loss=was_forced)
             remedy = f"To keep the data of {name}, {rerun_with(keep)}."
-            return [Problem("conflicting-recoveries", "", summary, remedy, keep)]
+            return [Problem("conflicting-recoveries", "", summary, remedy, keep, Evidence.OPERATOR_REQUEST)]
     return [
         forced_data_unavailable(
             survivor,
@@ -208,21 +208,21 @@ def forced_data_unavailable(name: str, summary: str, inventory: Inventory, surve
 
     It offers `--lost` as its decision only for a host of the inventory on which nothing responds.
     """
-    facts, decision = survey.get(name), UNDECIDED
+    facts = survey.get(name)
+    lost = Decisions(lost=(name,))
+    evidence = Evidence.DAMAGED_DATA if isinstance(facts, HostFacts) else Evidence.UNREACHABLE_HOST
+    problem = Problem("forced-data-unavailable", name, summary, evidence=evidence)
     consequence = "The writes that it accepted since the forced start are then lost."
     if facts is None:
-        remedy = lines(
-            "Put the host back under etcd.hosts in the inventory. If it was renamed there, restore its old name.",
-            f"If it will not come back, then {set_lost(name)}. {consequence}",
-        )
-    elif is_listening(addresses_of_host(name, inventory, survey), survey):
-        remedy = f"Fix SSH on the host, or power it off. {RERUN}"
-    elif isinstance(facts, UnreachableHost) and facts.alive:
-        remedy = lines(login_advice(facts), RERUN)
-    else:
-        remedy = f"Bring the host up with its data. {RERUN}\nIf it will not come back, {set_lost(name)}. {consequence}"
-        decision = Decisions(lost=(name,))
-    return Problem("forced-data-unavailable", name, summary, remedy, decision)
+        remedy = "Put the host back under etcd.hosts in the inventory. If it was renamed there, restore its old name."
+        if_gone = f"If it will not come back, then {set_lost(name)}. {consequence}"
+        return replace(problem, remedy=remedy).offering(lost, if_gone)
+    if is_listening(addresses_of_host(name, inventory, survey), survey):
+        return replace(problem, remedy=f"Fix SSH on the host, or power it off. {RERUN}")
+    if isinstance(facts, UnreachableHost) and facts.alive:
+        return with_login_advice(problem, facts)
+    remedy = f"Bring the host up with its data. {RERUN}\nIf it will not come back, {set_lost(name)}. {consequence}"
+    return replace(problem, remedy=remedy, decisions=lost)
 
 
 def _why_data_is_unknown(name: str, inventory: Inventory, survey: Survey) -> str:

@@ -16,7 +16,7 @@ from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, rerun_with
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import Process
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 
 def process_with_detached_files(facts: HostFacts) -> Process | None:
@@ -45,7 +45,7 @@ def find_v2_loss(reached: Sequence[HostFacts]) -> list[Problem]:
     summary = "Its files were deleted while etcd was running. Older v2 keys may exist only in that process's memory."
     remedy = f"Do not stop or restart etcd. Save the v2 keys that you need with etcdctl, then {rerun_with(accept)}."
     return [
-        Problem("data-dir-deleted", facts.name, summary, remedy, accept)
+        Problem("data-dir-deleted", facts.name, summary, remedy, accept, Evidence.MISSING_DATA)
         for facts in reached
         if (facts.v2.has_keys or facts.v2.denied) and not (facts.api.is_healthy and facts.cluster_id in sound)
         if (process := process_with_detached_files(facts)) and any(file.is_deleted for file in process.only_open)

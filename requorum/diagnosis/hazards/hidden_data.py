@@ -12,7 +12,7 @@ from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.wording import lines
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 
 def with_hidden_data(problems: Sequence[Problem], reached: Sequence[HostFacts], inventory: Inventory) -> list[Problem]:
@@ -35,6 +35,7 @@ def _check_visible(facts: HostFacts) -> list[Problem]:
     remedy = lines(
         "Stop etcd there first, because it would keep using the directory below." if is_on_empty_directory else "",
         cause.remedy,
-        "Only if the disk is lost for good, name the host with `--lost`. Writes that only it has are then lost.",
     )
-    return [Problem("data-inaccessible", facts.name, cause.summary, remedy)]
+    problem = Problem("data-inaccessible", facts.name, cause.summary, remedy, evidence=Evidence.MISSING_DATA)
+    if_gone = "Only if the disk is lost for good, name the host with `--lost`. Writes that only it has are then lost."
+    return [problem.offering(Decisions(lost=(facts.name,)), if_gone)]

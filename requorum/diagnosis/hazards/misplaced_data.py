@@ -20,7 +20,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine.nearby_data import SECONDS
 from requorum.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
-from requorum.problems import Problem
+from requorum.problems import REBUILD, Evidence, Problem
 
 _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within {SECONDS} s."
 
@@ -105,7 +105,8 @@ def find_misplaced_data(
                 remedy = f"The newest data is in {path} on {keep.survivor}. To have it put back, {rerun_with(keep)}."
             abandon = f"To continue without this data, {lose}. Writes that only it has are then lost."
             decision = keep or Decisions(lost=() if _may_have_whole_data(facts, revision) else (facts.name,))
-            problems.append(Problem("misplaced-data", facts.name, summary, lines(remedy, abandon), decision))
+            problem = Problem("misplaced-data", facts.name, summary, decisions=decision, evidence=Evidence.MISSING_DATA)
+            problems.append(problem.offering(REBUILD | Decisions(lost=(facts.name,)), remedy, abandon))
     return problems
 
 
@@ -120,7 +121,7 @@ def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revis
 
 
 def _is_loss_accepted(inventory: Inventory) -> bool:
-    return bool(inventory.decisions.survivor) and inventory.decisions.accept_loss
+    return bool(inventory.decisions.survivor) and inventory.flag_accepts_loss
 
 
 def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:

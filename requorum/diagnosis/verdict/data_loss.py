@@ -17,7 +17,7 @@ from requorum.facts.marker import FORCED_PATH, Marker, id_of, is_learner, urls_o
 from requorum.facts.state.api import MemberList
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 
 @dataclass(frozen=True)
@@ -149,6 +149,7 @@ def unaccepted_losses(lost: Mapping[str, LostSurvivor], inventory: Inventory, su
                 f"If the data is gone for good, {set_lost(survivor.host)}. All {survivor.writes} are then lost.",
             ),
             Decisions(lost=(survivor.host,)),
+            Evidence.MISSING_DATA,
         )
         for survivor in undeclared
     ]

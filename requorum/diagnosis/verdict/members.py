@@ -249,9 +249,7 @@ def classify(
         rejected.update(disagreement.rejected if disagreement else {})
     assessed = {one.host: one for one in (*assess_hosts(inventory, survey, current, ranked, rejected), *discarded)}
     # The comparison has dealt with the data of an earlier survivor, unless that is gone.
-    given_up = {
-        name for name, one in assessed.items() if one.reason == OTHER_HISTORY and inventory.decisions.accept_loss
-    }
+    given_up = {name for name, one in assessed.items() if one.reason == OTHER_HISTORY and inventory.flag_accepts_loss}
     restored = find_restored_cluster(reached)
     since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
     lost_survivors = find_lost_survivors(inventory, survey, current)

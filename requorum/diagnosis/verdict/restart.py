@@ -39,7 +39,7 @@ from requorum.diagnosis.verdict.unreachable import (
 from requorum.diagnosis.wording import lines, rerun_with, salvage_command
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member, MemberList
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 _NOT_IN_THIS_RUN = (
     "`requorum recover` starts stopped members. A copy of the runbook needs test_stopped_members.py for that."
@@ -214,7 +214,7 @@ def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:
 def _is_loss_accepted(hosts: Hosts, name: str) -> bool:
     """Return whether a host's writes may be dropped. For unreadable data, declaring the host lost says so too."""
     is_unreadable = any(facts.name == name and facts.data and facts.data.error for facts in hosts.current)
-    return hosts.inventory.etcd.accept_loss or (is_unreadable and hosts.inventory.host(name).lost)
+    return hosts.inventory.flag_or_key_accepts_loss or (is_unreadable and hosts.inventory.host(name).lost)
 
 
 def _ahead_problem(name: str, gap: str) -> Problem:
@@ -223,9 +223,8 @@ def _ahead_problem(name: str, gap: str) -> Problem:
         "The other members' disks may have been reverted. If their newer data exists, put it back and rerun.",
         f"To continue without those writes, {rerun_with(accept)}. This member's data is backed up.",
     )
-    return Problem(
-        "diverged-member-ahead", name, f"{gap} Replacing it would lose the writes in between.", remedy, accept
-    )
+    summary = f"{gap} Replacing it would lose the writes in between."
+    return Problem("diverged-member-ahead", name, summary, remedy, accept, Evidence.CONFLICTING_DATA)
 
 
 def _are_down(unknown: Iterable[ClassifiedMember], survey: Survey) -> bool:

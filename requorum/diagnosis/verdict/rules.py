@@ -55,7 +55,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.state.v2_api import V3_DOWN_ADVICE
 from requorum.parsing import urls
-from requorum.problems import Problem
+from requorum.problems import REBUILD, Evidence, Problem
 
 Subject = TypeVar("Subject")
 Rule = Callable[[Subject], list[Problem]]
@@ -91,7 +91,7 @@ def unsupported_host(hosts: Hosts) -> list[Problem]:
 
 def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
     """Refuse if data exists only in files that a running etcd has open, or has yet to be put back."""
-    v2_loss = [] if hosts.inventory.decisions.accept_loss else deleted_data.find_v2_loss(hosts.reached)
+    v2_loss = [] if hosts.inventory.flag_accepts_loss else deleted_data.find_v2_loss(hosts.reached)
     return (
         v2_loss
         or deleted_data.find_deleted_data(hosts.survey)
@@ -144,7 +144,7 @@ def data_not_read(hosts: Hosts) -> list[Problem]:
             f"Its data could not be read from the host. {as_sentence(facts.data.error)}",
             lines(
                 "Rerun. If the connection is slow, run from a machine closer to the host.",
-                f"If its disk hangs or fails, power the host off and {set_lost(facts.name)}.",
+                "If its disk hangs or fails, power the host off. The next run then shows how to continue without it.",
             ),
         )
         for facts in hosts.reached
@@ -158,12 +158,11 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
         "It lost its data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
         "No reached host is known to have the original data."
     )
-    remedy = lines(
-        "Do not use this cluster. Bring up a host that has the original data and rerun, or restore a snapshot:",
-        restore_command("SNAPSHOT"),
-    )
+    remedy = "Do not use this cluster. Bring up a host that has the original data and rerun."
+    problem = Problem("empty-control-plane", "", summary, remedy, evidence=Evidence.MISSING_DATA)
+    problem = problem.offering(REBUILD, "If there is none, restore a snapshot:", restore_command("SNAPSHOT"))
     bare = filter(is_empty_control_plane, hosts.current)
-    found = [Problem("empty-control-plane", f.name, summary, remedy) for f in bare if f.advisor.implies_control_plane]
+    found = [replace(problem, host=facts.name) for facts in bare if facts.advisor.implies_control_plane]
     return [*found, *connection_problems(hosts.survey)] if found else []
 
 
@@ -191,7 +190,7 @@ def member_lists_differ(hosts: Hosts) -> list[Problem]:
     kept = ids.get(hosts.inventory.etcd.survivor or "") or max(ids.values(), key=list(ids.values()).count)
     others = Decisions(replace=tuple(name for name in ids if ids[name] != kept))
     remedy = f"If somebody is changing the member list, let them finish. Otherwise {rerun_with(others)}."
-    return [Problem("member-lists-differ", "", summary, remedy, others)]
+    return [Problem("member-lists-differ", "", summary, remedy, others, Evidence.CONFLICTING_DATA)]
 
 
 # Rules for a cluster with quorum: is it the right cluster?
@@ -206,7 +205,7 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
         return []
     summary = f"{selection(inventory)}, but that host is not a member of the running cluster."
     remedy = f"If the running cluster is yours, {rerun_with(running)}."
-    return [Problem("survivor-not-member", "", summary, remedy, running)]
+    return [Problem("survivor-not-member", "", summary, remedy, running, Evidence.OPERATOR_REQUEST)]
 
 
 def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
@@ -263,11 +262,13 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     if not leaving or len(staying) >= quorum.listed.quorum or (can_shrink and hosts.inventory.etcd.survivor in staying):
         return []
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
+    is_requested = any(hosts.inventory.host(facts.name).replace for facts in leaving)
+    evidence = Evidence.OPERATOR_REQUEST if is_requested else Evidence.CONFLICTING_DATA
     shrink = Decisions(survivor=staying[0] if can_shrink else "")
     remedy = f"To let the cluster shrink until the hosts have rejoined, {rerun_with(shrink)}."
     if not can_shrink:
         remedy = "Rerun without `--replace`, so that any failed member recovers. Then replace one member at a time."
-    return [Problem("quorum-depends-on-replaced-member", "", summary, remedy, shrink)]
+    return [Problem("quorum-depends-on-replaced-member", "", summary, remedy, shrink, evidence)]
 
 
 def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
@@ -366,9 +367,10 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
     )
     if any(facts.data is not None and facts.data.unwritten for facts in current):
         remedy = lines(remedy, "If this cluster is new and never had any data, start etcd on its hosts by hand.")
+    evidence = Evidence.DAMAGED_DATA if damaged else Evidence.MISSING_DATA
     return [
         *misplaced_data.find_misplaced_data(current, hosts.inventory, hosts.survey),
-        Problem("no-usable-data", "", summary, remedy),
+        Problem("no-usable-data", "", summary, evidence=evidence).offering(REBUILD, remedy),
         *connection_problems(hosts.survey),
     ]
 
@@ -453,6 +455,7 @@ def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
                 f"If the member never started, {rerun_with(accepted)}.",
             ),
             accepted,
+            Evidence.UNREACHABLE_HOST,
         )
         for member in outage.unverified
     ]
@@ -504,7 +507,7 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     if REPLACE not in hosts.means.repairs:
         remedy = "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py."
         keep = Decisions()
-    return [Problem("alarm-corrupt", "", summary, remedy, keep)]
+    return [Problem("alarm-corrupt", "", summary, remedy, keep, Evidence.CONFLICTING_DATA)]
 
 
 def _writing_problem(facts: HostFacts) -> Problem:
@@ -533,6 +536,7 @@ def _damaged_data_problem(facts: HostFacts) -> Problem:
             f"If it is damaged for good, {set_lost(facts.name)}. The data is then moved aside and kept.",
         ),
         Decisions(lost=(facts.name,)),
+        Evidence.DAMAGED_DATA,
     )
 
 

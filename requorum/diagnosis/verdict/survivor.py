@@ -23,7 +23,7 @@ from requorum.etcd.storage.uncommitted import Tail
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 
 @dataclass(frozen=True)
@@ -177,7 +177,7 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
     eligible = [c for c in ranked if c.name in intact and not c.refusal]
     refusals = tuple(f"{c.name} cannot be the survivor. {c.refusal}" for c in ranked if c.refusal)
     newest, named = _best(ranked), inventory.etcd.survivor
-    wanted = next((c for c in ranked if c.name == named and inventory.decisions.accept_loss), None)
+    wanted = next((c for c in ranked if c.name == named and inventory.flag_accepts_loss), None)
     if not eligible or (wanted and wanted.extent > _best(eligible).extent):
         problem = ask_for_salvage("no-eligible-survivor", "The newest data cannot be forced safely.", wanted or newest)
         return Choice(refusals, problems=(problem,))
@@ -191,10 +191,11 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
             f"{selection(inventory)}, but that host is not a candidate.",
             f"The candidates are: {', '.join(c.name for c in eligible)}. To use the best one, {rerun_with(best)}.",
             best,
+            Evidence.OPERATOR_REQUEST,
         )
         return Choice(refusals, problems=(problem,))
     is_behind = any(chosen.extent < c.extent and not (c.fault and _adds_only_an_election(c, chosen)) for c in ranked)
-    if is_behind and not (inventory.etcd.accept_loss and inventory.etcd.survivor):
+    if is_behind and not (inventory.flag_or_key_accepts_loss and inventory.etcd.survivor):
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
 
     lacks = _describe_unkeepable(chosen, ranked)
@@ -231,7 +232,7 @@ def ask_for_salvage(code: str, summary: str, newest: Candidate) -> Problem:
         "Restore the cluster from a snapshot if you have one at a higher revision.",
         f"To salvage that data instead, {rerun_with(flags)}.",
     )
-    return Problem(code, "", summary, remedy, flags)
+    return Problem(code, "", summary, remedy, flags, Evidence.DAMAGED_DATA)
 
 
 def _survivor_behind(
@@ -269,7 +270,8 @@ def _survivor_behind(
         f"{newest.description}.",
         f"{chosen.description}.",
     )
-    return Problem("survivor-behind", "", summary, lines(*options), recommended)
+    evidence = Evidence.OPERATOR_REQUEST if is_named else Evidence.DAMAGED_DATA
+    return Problem("survivor-behind", "", summary, lines(*options), recommended, evidence)
 
 
 def loss_if_forced(survivor: Candidate, lacks: str = "") -> Loss:

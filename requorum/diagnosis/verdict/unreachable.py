@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from requorum.decisions import UNDECIDED, Decisions
@@ -14,7 +15,7 @@ from requorum.facts.state.api import Member
 from requorum.inventory import Inventory, match_host_name
 from requorum.inventory.decisions import can_name_member
 from requorum.parsing.urls import THIS_MACHINE
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 Survey = Mapping[str, "HostFacts | UnreachableHost"]
 
@@ -136,11 +137,13 @@ def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) ->
     return (facts is not None and facts.alive) or is_listening(addresses_of_member(member), survey)
 
 
-def login_advice(facts: UnreachableHost) -> str:
-    """Return what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
+def with_login_advice(problem: Problem, facts: UnreachableHost) -> Problem:
+    """Add what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
+    problem = replace(problem, remedy=as_sentence(facts.advice), evidence=Evidence.UNREACHABLE_HOST)
     if facts.jump or facts.is_local:
-        return as_sentence(facts.advice)
-    return lines(as_sentence(facts.advice), f"If the host is broken for good, power it off and {set_lost(facts.name)}.")
+        return problem
+    if_broken = f"If the host is broken for good, power it off and {set_lost(facts.name)}."
+    return problem.offering(Decisions(lost=(facts.name,)), if_broken)
 
 
 def unreachable_member_problem(member: Member | DbMember, name: str, survey: Survey) -> Problem:
@@ -155,7 +158,8 @@ def unreachable_member_problem(member: Member | DbMember, name: str, survey: Sur
         "If the inventory already lists that machine under another name, give that entry this address instead.",
         f"It cannot count as lost: {listeners}" if listeners else f"If it will not come back, {set_lost(word)}.",
     )
-    return Problem("member-not-in-inventory", "", summary, remedy, UNDECIDED if listeners else Decisions(lost=(word,)))
+    decision = UNDECIDED if listeners else Decisions(lost=(word,))
+    return Problem("member-not-in-inventory", "", summary, remedy, decision, Evidence.UNREACHABLE_HOST)
 
 
 def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str], survey: Survey) -> Problem:
@@ -163,20 +167,18 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
     failure = _describe_failure(facts)
     if is_listening(addresses, survey):
         fix_ssh = lines(f"Fix SSH. {as_sentence(facts.advice)}", "Or power the host off.")
-        return Problem(
-            "host-still-running",
-            facts.name,
-            f"{failure} Its etcd is still running: {describe_listeners(addresses, survey)}",
-            login_advice(facts) if facts.alive else fix_ssh,
-        )
+        summary = f"{failure} Its etcd is still running: {describe_listeners(addresses, survey)}"
+        problem = Problem("host-still-running", facts.name, summary, fix_ssh)
+        return with_login_advice(problem, facts) if facts.alive else problem
     if facts.alive:
-        return Problem("host-login-failed", facts.name, failure, login_advice(facts))
+        return with_login_advice(Problem("host-login-failed", facts.name, failure), facts)
     return Problem(
         "host-not-declared-lost",
         facts.name,
         failure,
         lines("Bring the host up.", f"If it will not come back by itself, {set_lost(facts.name)}."),
         Decisions(lost=(facts.name,)),
+        Evidence.UNREACHABLE_HOST,
     )
 
 

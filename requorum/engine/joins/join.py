@@ -17,7 +17,7 @@ from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, s
 from requorum.diagnosis.preflight.hosts import LEAVE_OUT
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.verdict.lineage import host_of
-from requorum.diagnosis.wording import lines, restore_command
+from requorum.diagnosis.wording import restore_command
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -28,7 +28,7 @@ from requorum.facts import marker
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
 from requorum.facts.state.api import LEARNER_REFUSAL, Member
-from requorum.problems import Problem
+from requorum.problems import REBUILD, Evidence, Problem
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.threads import read_each
 
@@ -55,13 +55,12 @@ class Learner:
         reason = self._obstacle() if self._cluster.run.mode == "recovery" else ""
         if not reason:
             return []
-        remedy = self._etcd.log_advice_with("Fix the cause and rerun.", LEAVE_OUT)
         if self._has_other_data:
-            remedy = lines(
-                "Rerun to join this host again. If it differs again, the survivor's WAL does not reproduce its database.",
-                "Then stop the clients, run `requorum backup`, and rebuild every member from that backup:",
-                restore_command("BACKUP"),
-            )
+            remedy = "Rerun to join this host again. If it differs again, the survivor's WAL does not reproduce its database."
+            rebuild = "Then stop the clients, run `requorum backup`, and rebuild every member from that backup:"
+            problem = Problem("learner-not-ready", self._etcd.name, reason, remedy, evidence=Evidence.CONFLICTING_DATA)
+            return [problem.offering(REBUILD, rebuild, restore_command("BACKUP"))]
+        remedy = self._etcd.log_advice_with("Fix the cause and rerun.", LEAVE_OUT)
         return [Problem("learner-not-ready", self._etcd.name, reason, remedy)]
 
     def find_promoter(self) -> HostFacts:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
+from typing import Any
 
 import pytest
 
@@ -51,7 +52,7 @@ from requorum.plugin.steps.step import (
     journal_failure,
     set_current_step,
 )
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 
 _FAILURE = "requorum_failure"
@@ -81,8 +82,19 @@ def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
     if attached is None:
         return None
     fields, run_changes = attached
-    problems = tuple(Problem(**one | {"decisions": Decisions(**one["decisions"])}) for one in fields["problems"])
+    problems = tuple(map(_decode_problem, fields["problems"]))
     return Failure(**fields | {"problems": problems}), run_changes
+
+
+def _encode_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Return a dataclass's fields in a form that an xdist worker can send."""
+    return {name: value.name if isinstance(value, Evidence) else value for name, value in fields}
+
+
+def _decode_problem(fields: dict[str, Any]) -> Problem:
+    decisions = Decisions(**fields["decisions"])
+    evidence = Evidence.__members__.get(fields["evidence"])
+    return Problem(**fields | {"decisions": decisions, "evidence": evidence})
 
 
 class StepRunner:
@@ -323,7 +335,7 @@ class StepRunner:
         changed = describe_run_changes(self.run.journal)
         if isinstance(error, StepFailedError):
             block = error.failure.block(changed)
-            setattr(report, _FAILURE, (asdict(error.failure), changed))
+            setattr(report, _FAILURE, (asdict(error.failure, dict_factory=_encode_fields), changed))
         elif isinstance(error, RemoteError):
             heading = f"The step failed on {error.host}."
             block = failure_block(

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from requorum import invocation
-from requorum.decisions import UNDECIDED, Decisions
+from requorum.decisions import Decisions
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
@@ -27,7 +27,13 @@ from requorum.diagnosis.rollback import (
     restoring_actions,
 )
 from requorum.diagnosis.verdict.lineage import own_id, removed_by
-from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, known_members, login_advice, reached_hosts
+from requorum.diagnosis.verdict.unreachable import (
+    Survey,
+    is_declared_lost,
+    known_members,
+    reached_hosts,
+    with_login_advice,
+)
 from requorum.diagnosis.verdict.unstarted import unstarted_members
 from requorum.diagnosis.wording import resume_command, set_lost
 from requorum.facts.bump import is_swapping
@@ -37,7 +43,7 @@ from requorum.facts.marker import PATH, Marker, Restore, id_of, urls_of
 from requorum.facts.restore import started_hosts
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 
 def plan_rollback(
@@ -171,21 +177,23 @@ def _check_empty_hosts_stopped(reached: Sequence[HostFacts]) -> list[Problem]:
 
 def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inventory) -> list[Problem]:
     """Return the unreachable hosts that do not count as lost. They matter even if no other host has a marker."""
-    return [
-        Problem(
-            "abort-host-unreachable",
-            host.name,
-            f"The host is unreachable: {host.reason.rstrip('.')}. An unfinished recovery may have fenced it.",
-            f"{host.name} {host.responder}, but the login failed.\n{login_advice(host)}\nThen abort again."
-            if host.alive
-            else f"Bring up {host.name}, then abort again.\n"
-            f"If it will not come back, {set_lost(host.name)}.\n"
-            f"It is then left as it is, and you can roll it back with {invocation.name('abort')} if it returns.",
-            UNDECIDED if host.alive else Decisions(lost=(host.name,)),
+    return [_uninspected_problem(host) for host in unreachable if host.alive or not inventory.host(host.name).lost]
+
+
+def _uninspected_problem(host: UnreachableHost) -> Problem:
+    summary = f"The host is unreachable: {host.reason.rstrip('.')}. An unfinished recovery may have fenced it."
+    problem = Problem("abort-host-unreachable", host.name, summary, evidence=Evidence.UNREACHABLE_HOST)
+    if host.alive:
+        advice = with_login_advice(problem, host).remedy
+        return replace(
+            problem, remedy=f"{host.name} {host.responder}, but the login failed.\n{advice}\nThen abort again."
         )
-        for host in unreachable
-        if host.alive or not inventory.host(host.name).lost
-    ]
+    remedy = (
+        f"Bring up {host.name}, then abort again.\n"
+        f"If it will not come back, {set_lost(host.name)}.\n"
+        f"It is then left as it is, and you can roll it back with {invocation.name('abort')} if it returns."
+    )
+    return replace(problem, remedy=remedy, decisions=Decisions(lost=(host.name,)))
 
 
 def _unreachable_client(host: UnreachableHost) -> Problem:
@@ -307,9 +315,9 @@ def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Su
                 "",
                 f"Member {member_id:x} ({', '.join(urls)}) is on no host of the inventory. "
                 f"Recovery {marker.recovery} may have fenced it.",
-                f"Add the host of {', '.join(urls)} to etcd.hosts in the inventory, then abort again.\n"
-                "If it will not come back, also name it with `--lost`.",
-            )
+                f"Add the host of {', '.join(urls)} to etcd.hosts in the inventory, then abort again.",
+                evidence=Evidence.UNREACHABLE_HOST,
+            ).offering(Decisions(lost=(f"{member_id:x}",)), "If it will not come back, also name it with `--lost`.")
         )
     return problems
 

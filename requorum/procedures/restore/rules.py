@@ -45,7 +45,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
 from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.rescued import AUTH_UNKNOWN
 
 _SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
@@ -166,9 +166,9 @@ def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], 
     found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.host(f.name).lost) for f in holders}
     losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
-    if not losses and (not in_replay or inventory.etcd.accept_loss):
+    if not losses and (not in_replay or inventory.flag_or_key_accepts_loss):
         return replace(roles, possible_loss=Loss(_usual_loss(snapshot)))
-    if inventory.etcd.accept_loss:
+    if inventory.flag_or_key_accepts_loss:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in found.items() if texts)
         accepted = (
@@ -188,10 +188,11 @@ def _weigh_losses(roles: Diagnosis, hosts: Hosts, holders: Sequence[HostFacts], 
     remedy = lines(
         "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
         command(invocation.command("abort" if is_begun else "recovery", restore="")),
-        f"To give it up, {rerun_with(accept)}. The data is then moved aside.",
     )
     is_hidden = any(facts.machine.data_hidden and found[facts.name] for facts in holders)  # That data may be intact.
-    problem = Problem("restore-would-lose-data", "", summary, remedy, Decisions() if is_hidden else accept)
+    recommended = Decisions() if is_hidden else accept
+    problem = Problem("restore-would-lose-data", "", summary, remedy, recommended, Evidence.OPERATOR_REQUEST)
+    problem = problem.offering(accept, f"To give it up, {rerun_with(accept)}. The data is then moved aside.")
     return refusal(problem, proof=roles.proof)
 
 
@@ -217,7 +218,11 @@ def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:
         remedy = lines(
             remedy, "While etcd runs, each write may overwrite lost keys. Stop it if you need time to decide."
         )
-    return Problem("replay-would-lose-data", "", summary, lines(remedy, snapshot.alternative), accept)
+    is_requested = snapshot.replayed and snapshot.replayed.to_revision
+    evidence = Evidence.OPERATOR_REQUEST if is_requested else Evidence.DAMAGED_DATA
+    return Problem(
+        "replay-would-lose-data", "", summary, lines(remedy, snapshot.alternative), accept, evidence=evidence
+    )
 
 
 def _describe_host(facts: HostFacts | UnreachableHost) -> str:
@@ -252,13 +257,14 @@ def _missing_hosts(hosts: Hosts, cluster: RestoredCluster) -> list[Problem]:
     """Refuse to start a cluster without one of the members that the first run has fixed."""
     reached = {facts.name for facts in hosts.reached}
     lost = Decisions(lost=tuple(name for name in cluster.restore.hosts if name in hosts.survey.keys() - reached))
-    remedy = lines(
-        f"Bring the host up, under this name in the inventory. {RERUN}",
+    summary = "It is a member of the unfinished restore, but was not reached."
+    remedy = f"Bring the host up, under this name in the inventory. {RERUN}"
+    undo = lines(
         "If it will not come back, undo the restore, and then restore again without it:",
         command(invocation.command("abort", adding=lost)),
     )
     return [
-        Problem("restore-host-missing", name, "It is a member of the unfinished restore, but was not reached.", remedy)
+        Problem("restore-host-missing", name, summary, remedy, evidence=Evidence.UNREACHABLE_HOST).offering(lost, undo)
         for name in cluster.restore.hosts
         if name not in reached and not cluster.has_started
     ]

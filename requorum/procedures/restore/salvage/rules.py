@@ -39,7 +39,7 @@ def needs_salvage(found: Diagnosis, reached: Sequence[HostFacts]) -> bool:
 def is_chosen(found: Diagnosis, inventory: Inventory) -> bool:
     """Return whether the operator has named data that can be neither started nor forced, and accepts the loss."""
     is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in found.problems)
-    return is_asked and bool(inventory.decisions.survivor) and inventory.decisions.accept_loss
+    return is_asked and bool(inventory.decisions.survivor) and inventory.flag_accepts_loss
 
 
 def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
