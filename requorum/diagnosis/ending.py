@@ -42,7 +42,15 @@ def describe_ending(facts: HostFacts) -> str:
 
 def remedy_for(facts: HostFacts) -> str:
     """Return what the operator can do about the last end."""
-    task = "Correct that error" if facts.ending and facts.ending.errors else "Find out what ends etcd"
+    if facts.ending and facts.ending.result == "timeout":
+        task = (
+            "etcd is ready only once it has a leader and has applied its WAL. Check that it can reach the other members. "
+            f"If it needs more time, raise TimeoutStartSec in {definition_of(facts)}"
+        )
+    elif facts.ending and facts.ending.errors:
+        task = "Correct that error"
+    else:
+        task = "Find out what ends etcd"
     look = lines(f"{task}. This shows the service log:", command(facts.advisor.log_command(facts)))
     return lines(*(cause.remedy for cause in causes_of(facts))) or look
 
@@ -52,10 +60,19 @@ def causes_of(facts: HostFacts) -> list[Cause]:
     return [*_find_limits(facts, facts.ending), *_find_denials(facts, facts.ending)] if facts.ending else []
 
 
+def definition_of(facts: HostFacts) -> str:
+    """Return where etcd's limits and environment are set."""
+    return facts.unit.runtime.manifest or f"etcd's definition (`{facts.advisor.definition_command(facts)}`)"
+
+
 def _describe_end(end: Ending) -> str:
     subject = "a command that its unit runs before or after etcd" if end.result == "control" else "etcd"
     if end.result == "timeout":
-        return "systemd stopped etcd because it was not ready in time" + (" after loading its data" * end.has_loaded)
+        stopped = "systemd stopped etcd because it was not ready in time"
+        if not end.has_loaded:
+            return stopped
+        limit = f" (its start timeout is {end.start_timeout})" if end.start_timeout else ""
+        return f"{stopped} after loading its data{limit}"
     if end.signal:
         how = f"was killed by {'signal ' if end.signal.isdecimal() else 'SIG'}{end.signal}"
     else:
@@ -65,7 +82,7 @@ def _describe_end(end: Ending) -> str:
 
 
 def _find_limits(facts: HostFacts, end: Ending) -> Iterator[Cause]:
-    place = facts.unit.runtime.manifest or f"etcd's definition (`{facts.advisor.definition_command(facts)}`)"
+    place = definition_of(facts)
     limit = _mebibytes(end.memory_limit) or facts.unit.memory_limit
     size = _mebibytes(facts.data.db.size if facts.data and facts.data.db else 0)
     database = f", and its database has {size}" if size else ""

@@ -20,6 +20,7 @@ from requorum.facts.machine.activity import Activity, State
 from requorum.facts.machine.advisor import RuntimeAdvisor
 from requorum.facts.machine.nearby_data import NearbyData
 from requorum.facts.machine.process import Process
+from requorum.facts.machine.running import RunningEtcd
 from requorum.facts.machine.service import Unit
 from requorum.facts.machine.system import Machine
 from requorum.facts.marker import Baseline, Marker, Restore
@@ -133,6 +134,8 @@ class HostFacts:
     """A copy of a member is running, and takes that member's connections until it is fenced. It is set like `may_start`."""
     activity: Activity | None = None
     """What its process is doing; None unless it runs without serving and was observed."""
+    running: RunningEtcd | None = None
+    """What its process has shown when it was asked. That is done along with the `links`."""
     ending: Ending | None = None
     """How etcd last ended. A survey reads this only for a member that does not serve."""
     links: tuple[Link, ...] = ()
@@ -142,6 +145,8 @@ class HostFacts:
     def hung_process(self) -> Process | None:
         """The process that hangs and may be killed. One that has deleted files open has their only copy, and may not."""
         if self.activity is None or self.activity.state is not State.HUNG:
+            return None
+        if self.running and self.running.has_quorum:
             return None
         return None if any(file.is_deleted for file in self.activity.process.only_open) else self.activity.process
 

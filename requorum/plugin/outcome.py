@@ -156,7 +156,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
     elif not _is_serving(final):
         reasons = [problem.headline for problem in final.problems] or final.proof[:1]
         result, code = "failed", FAILED
-        answer = [f"Every step passed, but the final verdict is {final.verdict.value}.", *reasons, RERUN]
+        answer = [f"Every step passed, but the final verdict is {final.reported_verdict.value}.", *reasons, RERUN]
     else:
         result, code, awaits = ("recovered" if total.changed else "healthy"), DONE, _awaited(run, final, missing)
         answer = [*count, *awaits, *_remarks(run)]
@@ -168,7 +168,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
     return Ended(
         result=result,
         exit=code,
-        verdict=first.verdict.value if first else "",
+        verdict=first.reported_verdict.value if first else "",
         survivor=procedure.survivor,
         healthy=healthy,
         missing=missing,

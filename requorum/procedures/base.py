@@ -112,7 +112,7 @@ class Procedure(ABC):
 
     def heading(self) -> str:
         """Return the first sentence of the confirmation."""
-        verdict = self.run.current_diagnosis.verdict.value
+        verdict = self.run.current_diagnosis.reported_verdict.value
         return f"This run will recover cluster {self.run.inventory.cluster} (verdict: {verdict})."
 
     @property

@@ -11,14 +11,17 @@ from dataclasses import replace
 from functools import cache
 
 from requorum.backups.snapshot_file import read_users
+from requorum.decisions import UNDECIDED
 from requorum.diagnosis.client_hosts import add_client_hosts
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
+from requorum.diagnosis.verdict.restart import ChosenForce
+from requorum.diagnosis.wording import lines
 from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.run import Login, Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.problems import Problem
 from requorum.procedures.joiners import leave_out_unfit
-from requorum.procedures.outlook import look_ahead
+from requorum.procedures.outlook import add_decisions, look_ahead
 from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
 from requorum.procedures.repair import Repairable
 
@@ -62,7 +65,31 @@ def conclude(run: Run, found: Diagnosis) -> Diagnosis:
         found = procedure.knowing(found).conclude(found)
     for follow_up in FOLLOW_UPS:
         found = follow_up(run.with_diagnosis(found))
-    return found
+    return _without_needless_force(run, found)
+
+
+def _without_needless_force(run: Run, found: Diagnosis) -> Diagnosis:
+    """Withdraw the advice to name a survivor if that flag would also force an intact majority.
+
+    The evidence is then about other hosts. It does not explain why the majority fails, so that has to be resolved first.
+    """
+    asked = add_decisions(UNDECIDED, found.problems)
+    if not asked.survivor or run.inventory.decisions.survivor:
+        return found
+    following = run.with_request(replace(run.request, decisions=run.inventory.decisions | asked))
+    causes = give_verdict(following).plan(ChosenForce).causes
+    if not causes:
+        return found
+    remedy = lines(
+        f"Do not start etcd on {', '.join(found.other_cluster)}." if found.other_cluster else "",
+        f"Resolve {causes[0].code} first. The next run then shows how to choose the data to keep.",
+    )
+    problems = list(causes)
+    for problem in found.problems:
+        if problem.decisions.survivor:
+            problem = replace(problem, remedy=remedy, decisions=UNDECIDED, evidence=None)
+        problems.append(problem)
+    return replace(found, problems=(), advice=()).refused(problems)
 
 
 def find_problems(run: Run) -> Sequence[Problem]:

@@ -185,7 +185,8 @@ def record_verdict(run: Run) -> None:
     serving = [facts for facts in run.reached.values() if facts.api.is_healthy]
     run.journal.add(
         VerdictGiven(
-            verdict=found.verdict.value,
+            verdict=found.reported_verdict.value,
+            is_force_chosen=found.is_force_chosen,
             proof=found.proof,
             advice=found.advice,
             survivor="" if found.restore else found.survivor,

@@ -46,7 +46,7 @@ def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[R
     """Return the outlook of a run with these problems. `find_problems` is asked about that run with other requests."""
     given, asked, later = run.inventory.decisions, UNDECIDED, list[Problem]()
     tried, known = {given}, {(problem.code, problem.host) for problem in problems}
-    while (assumed := given | (wanted := _add_decisions(asked, problems))) not in tried:
+    while (assumed := given | (wanted := add_decisions(asked, problems))) not in tried:
         tried.add(assumed)
         other = run.with_request(replace(run.request, decisions=assumed))
         if all(host.lost or host.replace for host in other.inventory.etcd.hosts):  # no command accepts that
@@ -57,7 +57,7 @@ def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[R
     return Outlook(asked, tuple(later), tuple(problems))
 
 
-def _add_decisions(decisions: Decisions, problems: Iterable[Problem]) -> Decisions:
+def add_decisions(decisions: Decisions, problems: Iterable[Problem]) -> Decisions:
     for problem in problems:
         decisions |= problem.decisions
     return decisions

@@ -13,6 +13,11 @@ from requorum.engine.survey.describe import is_past_no_return
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
 
+_CHOSEN_FORCE = (
+    "The forced start is your choice: a majority of the members has intact data, so Requorum does not recommend it. "
+    "It may not remove the cause of the outage, and the run can then fail after the point of no return."
+)
+
 
 class RecoveryProcedure(Procedure):
     """The procedure of every run that is about no restore."""
@@ -34,6 +39,8 @@ class RecoveryProcedure(Procedure):
             yield "Survivor", f"{self.survivor}. A new cluster will be forced from its data."
         else:
             yield "Survivor", f"{self.survivor}. Membership changes will go through it."
+        if self.run.current_diagnosis.is_force_chosen:
+            yield "Choice", _CHOSEN_FORCE
         yield from consequences.membership_changes(self.run)
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:

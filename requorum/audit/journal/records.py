@@ -99,6 +99,12 @@ class VerdictGiven:
     """The flags that applied, such as `--lost etcd-1`, whether they were typed or remembered."""
     has_alarm: bool = False
     """A serving member has the NOSPACE or CORRUPT alarm, so the cluster refuses writes although it has quorum."""
+    is_force_chosen: bool = False
+    """The operator asks for a forced start, although the verdict is not `lost`."""
+
+    @property
+    def forces(self) -> bool:
+        return self.verdict == "lost" or self.is_force_chosen
 
 
 @dataclass(frozen=True)
@@ -213,6 +219,12 @@ class RunOutline:
     actions: tuple[Action, ...] = ()
     alarm_until: str = ""
     """When the alarm that the survey found was disarmed, or `last` if it never was; empty if there was none."""
+    is_force_chosen: bool = False
+    """See `VerdictGiven.is_force_chosen`."""
+
+    @property
+    def forces(self) -> bool:
+        return self.verdict == "lost" or self.is_force_chosen
 
 
 @dataclass(frozen=True)

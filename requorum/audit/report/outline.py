@@ -122,6 +122,7 @@ def outline_of(report: Report) -> RunOutline:
         journal_records=report.chain.records,
         journal_head=report.chain.head,
         verdict=verdict.record.verdict if verdict else "",
+        is_force_chosen=verdict.record.is_force_chosen if verdict else False,
         surveyed_at=verdict.at if verdict else "",
         loss=verdict.record.loss if verdict else "",
         leader_lost_at=verdict.record.leader_lost_at if verdict else "",
@@ -165,7 +166,7 @@ def _crossing(step: StepReport, final: set[str]) -> tuple[str, NoReturn, str] | 
 
 def _certificate_crossings(report: Report, states: Sequence[StateChange]) -> Iterator[tuple[str, NoReturn, str]]:
     """Yield when a member was seen serving with new certificates, and when it ran with them and so may have served."""
-    needs_force = report.verdict is not None and report.verdict.verdict == "lost"
+    needs_force = report.verdict is not None and report.verdict.forces
     begun = sorted((step for step in report.steps if step.began), key=lambda step: step.began)
     for step in begun if report.run and report.run.mode == "recovery" else ():
         if function_of(step.id) != CERTIFICATES or not (step.effective_changes or step.outcome == "passed"):

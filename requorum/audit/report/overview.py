@@ -70,7 +70,7 @@ def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
         return
     first, last = recovery.outages[0], recovery.outages[-1]
     if first.is_intended:
-        start = f"The restore stopped the cluster at {date_and_clock(first.began)}."
+        start = f"The {'restore' if report.is_restore else 'recovery'} stopped the cluster at {date_and_clock(first.began)}."
     elif first.is_start_estimated:
         start = f"Start estimated from etcd's log: the leader was lost at {date_and_clock(first.began)}."
     else:
@@ -101,7 +101,7 @@ def _concerns_recovery(report: Report, recovery: Recovery) -> bool:
 def _survivor(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if not _concerns_recovery(report, recovery):
         return
-    if not any(run.verdict == "lost" for run in recovery.runs):
+    if not any(run.forces for run in recovery.runs):
         detail = "Membership changes go through it."
     elif recovery.no_return.state == "passed":
         detail = "The new cluster was forced from its data."
@@ -124,7 +124,7 @@ def _snapshot(report: Report) -> Iterator[Fact]:
 def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if not _concerns_recovery(report, recovery):
         return
-    is_forced = any(run.verdict == "lost" for run in recovery.runs)
+    is_forced = any(run.forces for run in recovery.runs)
     if report.terms.is_rollback and not recovery.no_return.state:
         if report.ended and report.ended.exit == 0 and report.effective_changes:
             yield Fact("Data loss", "None from this recovery", f"It was rolled back before {report.terms.no_return}.")

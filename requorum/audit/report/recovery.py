@@ -12,8 +12,6 @@ from requorum.audit.report.outline import outline_of
 from requorum.audit.times import between
 
 RESTORE = "restore"
-NEW_CLUSTER = ("lost", RESTORE)
-"""The verdicts under which a new cluster is started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +77,7 @@ class Recovery:
         """The possible data loss, as determined by the run that began a restore, or the last that was to force."""
         if restores := [run for run in self.runs if run.verdict == RESTORE]:
             return restores[0].loss
-        return next((run.loss for run in reversed(self.runs) if run.verdict == "lost"), self.runs[-1].loss)
+        return next((run.loss for run in reversed(self.runs) if run.forces), self.runs[-1].loss)
 
     @property
     def seconds_without_quorum(self) -> float | None:
@@ -109,14 +107,18 @@ def found_quorum(run: RunOutline) -> bool:
     return is_serving or run.verdict in ("healthy", "degraded")
 
 
+def _starts_new_cluster(run: RunOutline) -> bool:
+    return run.forces or run.verdict == RESTORE
+
+
 def _has_no_quorum(run: RunOutline) -> bool:
-    return run.verdict == "lost" or (run.verdict == RESTORE and not found_quorum(run))
+    return run.verdict == "lost" or (_starts_new_cluster(run) and not found_quorum(run))
 
 
-def _stopped_by_restore(run: RunOutline) -> str:
-    """Return when a restore had stopped the cluster that its survey found serving; empty if it did not."""
+def _stopped_by_run(run: RunOutline) -> str:
+    """Return when a restore or a chosen force had stopped the cluster that its survey found serving; empty if it did not."""
     fenced = [one.at for one in run.states if one.state == "fenced" and one.at > run.surveyed_at]
-    return max(fenced, default="") if run.verdict == RESTORE and found_quorum(run) else ""
+    return max(fenced, default="") if _starts_new_cluster(run) and not _has_no_quorum(run) else ""
 
 
 def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
@@ -126,7 +128,7 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
         if current and not run.writable_at and found_quorum(run):
             yield replace(current, end="survey", over_by=run.surveyed_at)
             current, previous_end = None, run.surveyed_at
-        if current is None and (stopped := _stopped_by_restore(run)):
+        if current is None and (stopped := _stopped_by_run(run)):
             current = Outage(stopped, stopped, stopped, is_intended=True)
         elif current is None and (_has_no_quorum(run) or run.writable_at):
             # A host whose clock is ahead can report a time after the survey.
@@ -136,7 +138,7 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
             yield replace(current, ended=run.writable_at, end="write")
             yield from (Outage(began, ended, ended, "write") for began, ended in run.relapses)
             current, previous_end = None, run.writable_at
-        elif current and run.verdict in NEW_CLUSTER:  # the new cluster may have served writes that no run verified
+        elif current and _starts_new_cluster(run):  # the new cluster may have served writes that no run verified
             current = replace(current, ended=run.no_return_at or run.last)
     if current:
         yield current
@@ -146,7 +148,7 @@ def _crossing(runs: Sequence[RunOutline]) -> Crossing:
     """Return the first change of the member list. A later survey settles one whose result was not recorded."""
     found, is_unseen = Crossing(), False
     for run in runs:
-        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and run.verdict not in NEW_CLUSTER)
+        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and not _starts_new_cluster(run))
         if is_unseen and run.no_return == "passed":  # a run without a journal may have done so before
             return Crossing("passed")
         if run.found_past_no_return:

@@ -10,15 +10,16 @@ import hashlib
 import re
 from collections.abc import Sequence
 
-from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.ending import causes_of, describe_ending, remedy_for
 from requorum.diagnosis.preflight.links import check_links
 from requorum.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
+from requorum.diagnosis.preflight.running import is_in_quorum, quote_errors
 from requorum.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
-from requorum.diagnosis.wording import command, lines, rerun_with
+from requorum.diagnosis.wording import lines
 from requorum.etcd.config.editable import checksums
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.activity import State
+from requorum.facts.machine.running import RESERVED_FILES
 from requorum.facts.marker import RepairWork
 from requorum.problems import Problem
 
@@ -31,8 +32,6 @@ _MOMENT_SECONDS = 15
 """The survey is repeated for this long, so a failure that is still this recent has happened during the run."""
 _WAITING_SECONDS = 10
 """An etcd that has run for this long may have been ended only because it had no quorum."""
-_RESERVED_FILES = 150
-"""etcd does not start unless it may open more files than this."""
 _IDLE_BYTES = 64 << 20
 """A memory limit that exceeds the database by less than this is tight."""
 _REJECTED = re.compile(r"(?:not defined:|for flag|for|flags\b.*?) (?:--?|ETCD_)([A-Za-z][\w-]+)")
@@ -106,7 +105,7 @@ def _rejects_setting(facts: HostFacts) -> bool:
     if (ending := facts.ending) is None or ending.changed:
         return False
     kinds = {cause.kind for cause in causes_of(facts)}
-    if "open-files" in kinds and 0 < ending.open_files <= _RESERVED_FILES:
+    if "open-files" in kinds and 0 < ending.open_files <= RESERVED_FILES:
         return True
     # Under a generous limit, the host may have lacked memory. A container's limit can change without a trace.
     size = facts.data.db.size if facts.data and facts.data.db and not facts.image else 0
@@ -137,7 +136,11 @@ def has_start_failed(facts: HostFacts) -> bool:
 def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> list[Problem]:
     """Return what the probes have found to keep `members` from serving. `hosts` includes their peers."""
     problems = []
-    for name, seen in ((facts.name, facts.activity) for facts in members if facts.activity):
+    for facts in members:
+        name = facts.name
+        seen = facts.activity
+        if seen is None or is_in_quorum(facts):
+            continue
         if seen.state is State.BUSY:
             summary = "etcd does not serve yet. It is loading its data, defragmenting or receiving a snapshot."
             problems.append(Problem("member-busy", name, summary, "Let it finish, then rerun."))
@@ -145,7 +148,7 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
             summary = (
                 f"etcd is stuck in I/O on {' or '.join(seen.disks) or 'its data disk'}. A restart cannot end that."
             )
-            remedy = "Make that disk respond, then rerun. If it is dead, power the host off and name it with `--lost`."
+            remedy = "Make that disk respond, then rerun. If it is dead, power the host off and rerun."
             problems.append(Problem("disk-not-responding", name, summary, remedy))
     return problems + check_links({facts.name for facts in members}, hosts)
 
@@ -155,8 +158,7 @@ def describe_failure(facts: HostFacts) -> str:
     if is_stopped(facts):
         state = "etcd is hung." if facts.hung_process else facts.unit.state_sentence
         return lines(state, describe_ending(facts) or _recorded_failure(facts))
-    errors = facts.activity.errors if facts.activity else ()
-    return lines("etcd is running but does not serve." + " Its last errors are:" * bool(errors), *map(command, errors))
+    return lines("etcd is running but does not serve.", quote_errors(facts))
 
 
 def _recorded_failure(facts: HostFacts) -> str:
@@ -173,11 +175,10 @@ def exit_key(facts: HostFacts) -> str:
     return f"exited {facts.name} {hashlib.sha256(repr(inputs).encode()).hexdigest()[:12]}"
 
 
-def exit_problem(facts: HostFacts, instead: Decisions = UNDECIDED, reason: str = "") -> Problem:
+def exit_problem(facts: HostFacts, reason: str = "") -> Problem:
     """Return the problem that etcd fails, and whether its data is the cause.
 
     Args:
-        instead: The flags with which the operator can do without this member. They are mentioned, and not recommended.
         reason: What a failed start has shown, in case the supervisor and the service log do not tell how etcd ended.
     """
     ended, data = describe_ending(facts) or reason or describe_failure(facts), facts.data
@@ -190,6 +191,5 @@ def exit_problem(facts: HostFacts, instead: Decisions = UNDECIDED, reason: str =
         finding = "A copy of its data starts in a sandbox, so the cause is outside the data."
     elif data and data.trial:
         finding += f" A copy could not be tested: {data.trial.obstacle.removesuffix('.')}."
-    other_way = f"If you cannot, and want to do without this member's data, {rerun_with(instead)}."
-    remedy = lines(remedy_for(facts), "Then rerun this command.", other_way if instead != UNDECIDED else "")
+    remedy = lines(remedy_for(facts), "Then rerun this command.")
     return Problem(EXITS, facts.name, lines(ended, finding), remedy)

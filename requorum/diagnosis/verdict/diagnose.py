@@ -19,6 +19,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
+from requorum.audit.text import plural
 from requorum.diagnosis import addresses
 from requorum.diagnosis.assessment.histories import History
 from requorum.diagnosis.assessment.hosts import OTHER_HISTORY, Assessment, Standing, as_fenced, assess_discarded
@@ -42,6 +43,7 @@ from requorum.diagnosis.verdict.data_loss import loss_with_quorum
 from requorum.diagnosis.verdict.lineage import removed_by
 from requorum.diagnosis.verdict.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Loss, Unread
 from requorum.diagnosis.verdict.members import (
+    ClassifiedMember,
     Hosts,
     MemberState,
     Outage,
@@ -53,9 +55,9 @@ from requorum.diagnosis.verdict.members import (
 )
 from requorum.diagnosis.verdict.names import Verdict as Verdict
 from requorum.diagnosis.verdict.rules import all_objections, first_objection
-from requorum.diagnosis.verdict.survivor import choose_survivor
+from requorum.diagnosis.verdict.survivor import Candidate, choose_survivor
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts, shows_signs_of_life
-from requorum.diagnosis.wording import acceptance, lines, member_name
+from requorum.diagnosis.wording import Routine, acceptance, lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
@@ -154,6 +156,16 @@ class Diagnosis:
     def rollback(self) -> RollbackPlan | None:
         """What an abort will do; None in any other run."""
         return self.plan(RollbackPlan) if self.has_plan(RollbackPlan) else None
+
+    @property
+    def is_force_chosen(self) -> bool:
+        """Whether a new cluster is forced only because the operator asks for it."""
+        return self.verdict is Verdict.LOST and self.has_plan(restart.ChosenForce)
+
+    @property
+    def reported_verdict(self) -> Verdict:
+        """The verdict to show and record. A chosen force takes the steps of LOST, although quorum is not lost."""
+        return self.plan(restart.ChosenForce).verdict if self.is_force_chosen else self.verdict
 
     def having(self, standing: Standing) -> tuple[Assessment, ...]:
         return tuple(one for one in self.assessments if one.standing is standing)
@@ -306,7 +318,7 @@ def _diagnose(hosts: Hosts) -> Diagnosis:
     unreplaced = tuple(one for one in assessed if one.standing is not Standing.FAULTY)
     if problems := first_objection(rules.EVERY_CLUSTER, hosts):
         return replace(_unproven((), problems), assessments=unreplaced)
-    found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
+    found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_unserved(hosts)
     can_rejoin = hosts.healthy or any(not one.fault for one in hosts.candidates)
     found = replace(found, assessments=assessed if can_rejoin else unreplaced)
     found = replace(found, proof=(*found.proof, *map(str, found.replaced), *addresses.describe_moves(hosts)))
@@ -331,6 +343,7 @@ def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
         down = [one for one in failed_voters if one.facts is None or not one.facts.api.is_healthy]
         unseen = [one for one in down if shows_signs_of_life(one.host, one.member, hosts.survey)]
         proof += tuple(evidence.describe_failed_voter(one, is_unseen=one in unseen) for one in down)
+        proof += evidence.describe_unserved_quorum(hosts)
         meaning = "The cluster has quorum, but a member could not be inspected." if unseen == failed_voters else ""
         return replace(roles, verdict=Verdict.DEGRADED, proof=proof, meaning=meaning).refused(problems)
     if any(not member.is_learner for member in roles.unstarted):
@@ -338,6 +351,18 @@ def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
     if pending := _pending_work(quorum, is_complete=not roles.missing):
         return replace(roles, verdict=Verdict.UNFINISHED, proof=(*proof, *pending)).refused(problems)
     return roles.refused(problems)
+
+
+def _diagnose_unserved(hosts: Hosts) -> Diagnosis:
+    """Return the diagnosis when no member is healthy. The members may still have a quorum that clients cannot reach."""
+    found = _diagnose_without_quorum(hosts)
+    causes = rules.quorum_at_other_url(hosts)
+    is_repaired = any(facts.certificates.renewed or facts.is_disturbed or facts.move for facts in hosts.current)
+    if not causes or is_repaired or found.has_plan(restart.ChosenForce):
+        return found
+    meaning = "The cluster has quorum, but no member serves at its advertised client URL."
+    proof = evidence.describe_unserved_quorum(hosts)
+    return Diagnosis(Verdict.DEGRADED, proof, meaning=meaning, down=True, settling=True).refused(causes)
 
 
 def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
@@ -350,7 +375,7 @@ def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
         return _roles_alone(hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof))
     outage = classify_outage(hosts)
     if addresses.prevents_restart(outage):
-        return replace(_diagnose_force(outage, _unread_writes(outage)), settling=addresses.may_elect(outage))
+        return replace(_diagnose_force(outage), settling=addresses.may_elect(outage))
     return _diagnose_restart(outage) if len(outage.intact) >= outage.quorum else _diagnose_force(outage)
 
 
@@ -374,20 +399,51 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         # Once the operator has removed an obstacle, etcd may start by itself.
         return found.refused([*rules.emptied_voter_not_stopped(outage), *problems]) if problems else found
     if not (problems := [*addresses.cannot_listen(addresses.without_moved(outage)), *restart.check_forceable(outage)]):
-        return replace(_diagnose_force(outage, _unread_writes(outage)), settling=settling)
+        found = replace(_diagnose_force(outage), settling=settling)
+        return _as_chosen(found, restart.find_chosen_force(outage))
     if not all(problem.decisions for problem in problems):
         problems = [*rules.emptied_voter_not_stopped(outage), *rules.damaged_data(outage), *problems]
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
-def _unread_writes(outage: Outage) -> Unread:
-    """Return what may be unaccounted for when a member is forced although enough voters have their data."""
-    is_complete = len(outage.having(MemberState.INTACT, MemberState.HALF_FORCED)) == len(outage.voters)
-    is_complete &= not any(map(has_unverified_copy, outage.hosts.current))
-    return Unread.ALL_READ if is_complete else Unread.UNKNOWN
+def _as_chosen(found: Diagnosis, chosen: restart.ChosenForce | None) -> Diagnosis:
+    """Return the diagnosis of a forced start, marked as the operator's choice if it is that."""
+    if chosen is None:
+        return found
+    found = found.with_plan(chosen)
+    if not found.is_force_chosen:
+        return found
+    state = "The cluster has quorum." if chosen.verdict is Verdict.DEGRADED else "A majority has intact data."
+    meaning = f"{state} A new cluster is forced only because of `--survivor`."
+    return replace(found, meaning=meaning, proof=(*found.proof, *(cause.headline for cause in chosen.causes)))
 
 
-def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosis:
+def _unread_writes(outage: Outage, survivor: Candidate) -> Unread:
+    """Return what may be unaccounted for when this member is forced."""
+    unread = [voter for voter in outage.voters if not _is_accounted_for(voter, survivor)]
+    if outage.unstarted and outage.has_every_commit and all(voter.member in outage.unstarted for voter in unread):
+        return Unread.NEVER_STARTED
+    has_dropped_voters = outage.half_forced and len(outage.voters) == 1
+    if unread or has_dropped_voters or any(map(has_unverified_copy, outage.hosts.current)):
+        return Unread.UNKNOWN
+    return Unread.ALL_READ
+
+
+def _is_accounted_for(voter: ClassifiedMember, survivor: Candidate) -> bool:
+    """Return whether a voter's writes are known. Even beside a damaged database, a whole WAL shows where they end."""
+    if voter.state in (MemberState.INTACT, MemberState.HALF_FORCED):
+        return True
+    data = voter.facts.data if voter.facts else None
+    if voter.state is not MemberState.REPLACED or data is None or data.log is None or data.last is None:
+        return False
+    if (data.cluster_id, data.node_id) != (survivor.cluster_id, voter.member.id):
+        return False
+    is_contradicted = data.crash is not None and not data.crash.is_damaged
+    is_cut_short = data.log.torn or data.last_committed > data.log.last_index
+    return not is_contradicted and not is_cut_short and data.last <= survivor.last_keepable
+
+
+def _diagnose_force(outage: Outage) -> Diagnosis:
     """Return the diagnosis when too few voters are known to have their data."""
     hosts, proof, intact = outage.hosts, evidence.describe_outage(outage), len(outage.intact)
     if problems := all_objections(rules.BEFORE_FORCE, outage):
@@ -406,9 +462,10 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
     elif addresses.prevents_restart(outage):
         proof += (addresses.describe_need_to_force(outage),)
     elif intact >= outage.quorum:
-        proof += ("Starting members does not lead to a quorum with the selected survivor, so it has to be forced.",)
+        proof += (Routine("The operator has selected a survivor, from which a new cluster is to be forced."),)
     else:
-        proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
+        returning = f"only {intact}" if intact else "none"
+        proof += (f"Quorum needs {plural(outage.quorum, 'member')}, and {returning} can come back.",)
     choice = choose_survivor(hosts.inventory, hosts.candidates, restart.forceable_hosts(outage))
     proof += choice.evidence
     if choice.survivor is None:
@@ -419,9 +476,7 @@ def _diagnose_force(outage: Outage, unread: Unread = Unread.UNKNOWN) -> Diagnosi
         f"as {acceptance(hosts.inventory)} allows."
         for member in outage.unverified
     )
-    has_read_all = all(v.state is MemberState.INTACT or v.member in outage.unstarted for v in outage.voters)
-    if outage.unstarted and outage.has_every_commit and has_read_all:
-        unread = Unread.NEVER_STARTED
+    unread = _unread_writes(outage, choice.survivor)
     loss = replace(choice.loss, unread=unread, notes=lines(choice.loss.notes, uninspected, *unverified))
     return replace(
         _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.ending import describe_state
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.diagnosis.preflight.running import describe_quorum_of, is_in_quorum
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data
 from requorum.diagnosis.restores import find_superseded
 from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
@@ -36,10 +37,15 @@ def describe_failed_voter(voter: ClassifiedMember, *, is_unseen: bool) -> str:
     return f"Member {voter.member.name} on {voter.host or 'an unknown host'} {state}."
 
 
+def describe_unserved_quorum(hosts: Hosts) -> tuple[str, ...]:
+    """Describe the members that are in a quorum, although they do not serve at their advertised URLs."""
+    return tuple(f"{facts.name}: {describe_quorum_of(facts)}" for facts in hosts.current if is_in_quorum(facts))
+
+
 def describe_outage(outage: Outage) -> tuple[str, ...]:
     names = member_names(voter.member for voter in outage.voters)
     return (
-        NO_QUORUM,
+        *(describe_unserved_quorum(outage.hosts) or (NO_QUORUM,)),
         Routine(
             f"The newest WAL, on {outage.newest.name}, lists {len(outage.voters)} voting members: {names}. "
             f"A quorum needs {outage.quorum}."

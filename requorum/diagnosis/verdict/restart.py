@@ -8,11 +8,13 @@ A reverted disk breaks that guarantee, so data that shows later commits is repla
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
 from requorum.diagnosis.addresses import without_moved
+from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
+from requorum.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
 from requorum.diagnosis.preflight.start_failures import check_certificates, down_reasons, in_start_order
 from requorum.diagnosis.preflight.stopped import (
     check_running,
@@ -30,16 +32,17 @@ from requorum.diagnosis.preflight.stopped import (
 )
 from requorum.diagnosis.verdict.lineage import can_follow
 from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, Quorum, may_join
+from requorum.diagnosis.verdict.names import Verdict
 from requorum.diagnosis.verdict.unreachable import (
     Survey,
     expected_host,
     shows_signs_of_life,
     unreachable_member_problem,
 )
-from requorum.diagnosis.wording import lines, rerun_with, salvage_command
+from requorum.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member, MemberList
-from requorum.problems import Evidence, Problem
+from requorum.problems import REBUILD, Evidence, Problem
 
 _NOT_IN_THIS_RUN = (
     "`requorum recover` starts stopped members. A copy of the runbook needs test_stopped_members.py for that."
@@ -66,6 +69,16 @@ class Restart:
 class RestartPlan:
     ahead: tuple[str, ...] = ()
     """The hosts that are replaced although they have committed more than any member of the restarted cluster has."""
+
+
+@dataclass(frozen=True)
+class ChosenForce:
+    """A forced start that only `--survivor` calls for: the members with intact data are a majority."""
+
+    verdict: Verdict = Verdict.RESTARTABLE
+    """The state that the cluster is really in."""
+    causes: tuple[Problem, ...] = ()
+    """Why those members do not serve. The forced start may leave that as it is."""
 
 
 def plan_restart(outage: Outage) -> Restart | None:
@@ -106,32 +119,80 @@ def plan_restart(outage: Outage) -> Restart | None:
 def check_forceable(outage: Outage) -> list[Problem]:
     """Return why no new cluster is forced from a majority that has its data, and that `plan_restart` does not start.
 
-    That takes `--survivor`, and is never a way around a cause outside etcd.
+    That takes `--survivor`, and is never a way around a faulty network, disk, setting or certificate.
     """
-    hosts, named, startable = outage.hosts, outage.hosts.inventory.decisions.survivor, _find_startable(outage).values()
+    hosts = outage.hosts
+    startable = list(_find_startable(outage).values())
     intact = [facts for facts in hosts.current if facts.name in outage.intact]
     causes = check_running(intact, hosts.current)
     if _is_force_confirmed(outage):
         return causes
     have = "1 member has its data" if len(intact) == 1 else f"{len(intact)} members have their data"
     summary = lines(f"{have}, which is enough for a quorum.", *(f"{f.name}: {describe_failure(f)}" for f in intact))
-    if hosts.rejoined or (
-        len(startable) >= outage.quorum and any(is_stopped(f) and not f.may_start for f in startable)
-    ):
+    can_form_quorum = _can_form_quorum(outage)
+    if hosts.rejoined or (can_form_quorum and any(is_stopped(f) and not f.may_start for f in startable)):
         causes += [problem for facts in startable for problem in check_startable(facts)]
         return [*causes, Problem("members-stopped", "", summary, f"Do not force a new cluster. {_NOT_IN_THIS_RUN}")]
     causes += [problem for facts in startable if not is_stopped(facts) for problem in down_reasons(facts)]
-    failed = [] if hosts.inventory.decisions.survivor else [facts for facts in intact if has_failed(facts)]
-    if exiting := [facts for facts in failed if is_exiting(facts) or not causes]:
-        causes = [problem for problem in causes if problem.host not in {facts.name for facts in exiting}]
-        return [*(exit_problem(facts, _force_instead(outage)) for facts in exiting), *causes]
-    if causes or named:
+    if hosts.inventory.decisions.survivor:
         return causes
-    force = _force_instead(outage)
-    action = f"To force a new cluster, {rerun_with(force)}."
-    if not force.survivor:
-        action = f"Salvage the data:\n{salvage_command()}"
-    return [Problem("members-stopped", "", summary, f"No cause outside etcd was found. {action}", force)]
+    if causes := _add_own_causes(causes, intact):
+        return causes
+    if not can_form_quorum:
+        return [_cannot_continue_problem(outage, [facts for facts in intact if facts not in startable])]
+    if any(map(is_to_start, startable)):
+        summary = lines(summary, f"{selection(hosts.inventory)} as the survivor, but it is not one of them.")
+        return [Problem("members-stopped", "", summary, "Remove `survivor` from the inventory to have them started.")]
+    return _describe_unknown_cause(startable, hosts)
+
+
+def find_chosen_force(outage: Outage) -> ChosenForce | None:
+    """Return what `--survivor` overrules, for an outage that `plan_restart` does not end; None if a force is needed anyway."""
+    hosts = outage.hosts
+    if not hosts.inventory.decisions.survivor or not _can_form_quorum(outage):
+        return None
+    startable = list(_find_startable(outage).values())
+    causes = _add_own_causes([], startable)
+    if not causes and not any(map(is_to_start, startable)):
+        causes = _describe_unknown_cause(startable, hosts)
+    verdict = Verdict.DEGRADED if any(map(is_in_quorum, startable)) else Verdict.RESTARTABLE
+    return ChosenForce(verdict, tuple(causes))
+
+
+def _can_form_quorum(outage: Outage) -> bool:
+    startable = {facts.name for facts in _find_startable(outage).values()}
+    return len(startable & without_moved(outage).intact) >= outage.quorum
+
+
+def _add_own_causes(causes: list[Problem], members: list[HostFacts]) -> list[Problem]:
+    """Add what the members' processes show. For a member that exits, that replaces any other cause."""
+    exits = {facts.name: exit_problem(facts) for facts in members if is_exiting(facts)}
+    explained = {problem.host for problem in causes}
+    shown = [problem for facts in members if facts.name not in explained for problem in check_process(facts)]
+    return [*exits.values(), *(problem for problem in (*shown, *causes) if problem.host not in exits)]
+
+
+def _describe_unknown_cause(members: list[HostFacts], hosts: Hosts) -> list[Problem]:
+    """Advise no restart beside another history or an emptied voter, which could win the election that follows."""
+    emptied = [facts for facts in hosts.current if facts.name in hosts.having(Standing.EMPTY) and not facts.fenced]
+    has_rivals = bool(hosts.having(Standing.APART) or hosts.stale or emptied)
+    may_restart = not has_rivals and not any(map(has_failed, members))
+    return [unknown_cause_problem(members, has_quorum=bool(hosts.healthy), may_restart=may_restart)]
+
+
+def _cannot_continue_problem(outage: Outage, unfit: list[HostFacts]) -> Problem:
+    """Return the problem that a quorum would need members whose data contradicts the cluster."""
+    summary = (
+        f"The data on {names_of(unfit)} can be read, but it does not fit that host's member or its peers. "
+        "The other members are too few for a quorum."
+    )
+    problem = Problem("members-stopped", "", summary, evidence=Evidence.CONFLICTING_DATA)
+    forceable = forceable_hosts(outage)
+    for candidate in outage.hosts.candidates:
+        if candidate.name in forceable and not candidate.refusal:
+            force = Decisions(survivor=candidate.name)
+            return replace(problem, remedy=f"To force a new cluster, {rerun_with(force)}.", decisions=force)
+    return problem.offering(REBUILD, "Salvage the data:", salvage_command())
 
 
 def forceable_hosts(outage: Outage) -> frozenset[str]:
@@ -153,29 +214,20 @@ def _check_starts_help(outage: Outage, members: list[HostFacts]) -> list[Problem
     starts_others = any(is_to_start(facts) and not is_start_futile(facts) for facts in members)
     futile = [facts for facts in members if is_start_futile(facts, may_lack_quorum=starts_others)]
     is_hopeless = len(members) - len(futile) < outage.quorum
-    return [exit_problem(facts, _force_instead(outage)) for facts in futile if is_hopeless]
-
-
-def _force_instead(outage: Outage) -> Decisions:
-    """Return the flag that forces the best member on which etcd keeps running; none if there is no such member."""
-    running = forceable_hosts(outage) - {f.name for f in outage.hosts.current if is_exiting(f)}
-    best = (one.name for one in outage.hosts.candidates if one.name in running and not one.refusal)
-    return Decisions(survivor=next(best, ""))
+    return [exit_problem(facts) for facts in futile if is_hopeless]
 
 
 def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
     """Return why a member that has its data is not started next to a quorum."""
-    replace = Decisions(replace=(facts.name,))
     if is_to_start(facts):
-        return [exit_problem(facts, replace)] if is_start_futile(facts) else check_startable(facts)
+        return [exit_problem(facts)] if is_start_futile(facts) else check_startable(facts)
     summary = f"etcd does not respond, but it still has its data. {describe_failure(facts)}"
     if is_stopped(facts):
         return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
     causes = [*down_reasons(facts), *check_running([facts], hosts.current)]
-    if is_exiting(facts) or (has_failed(facts) and not causes):
-        return [exit_problem(facts, replace)]
-    remedy = f"No cause outside etcd was found. To replace the member, {rerun_with(replace)}."
-    return causes or [Problem("member-stopped", facts.name, summary, remedy, replace)]
+    if is_exiting(facts):
+        return [exit_problem(facts)]
+    return _add_own_causes(causes, [facts]) or _describe_unknown_cause([facts], hosts)
 
 
 def stopped_members(quorum: Quorum) -> tuple[str, ...]:

@@ -19,8 +19,10 @@ from requorum.diagnosis.assessment.selection import is_loss_accepted
 from requorum.diagnosis.hazards import blockers, deleted_data, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
+from requorum.diagnosis.preflight.running import check_process, is_in_quorum
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
 from requorum.diagnosis.preflight.start_failures import (
+    check_certificates,
     describe_unusable_data,
     hosts_with_alarm,
 )
@@ -297,6 +299,12 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
 # Rules for a cluster without quorum: is the quorum really gone, and is there data to continue with?
 
 
+def quorum_at_other_url(hosts: Hosts) -> list[Problem]:
+    """Return why members that are in a quorum do not serve their clients."""
+    members = filter(is_in_quorum, hosts.current)
+    return [problem for facts in members for problem in check_certificates(facts) or check_process(facts)]
+
+
 def quorum_on_v2_api(hosts: Hosts) -> list[Problem]:
     """Refuse if the v2 API reports a quorum that the v3 API does not."""
     reporting = [facts for facts in hosts.current if facts.v2.has_quorum]
@@ -511,6 +519,8 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
 
 
 def _writing_problem(facts: HostFacts) -> Problem:
+    if is_in_quorum(facts):
+        return check_process(facts)[0]
     return Problem(
         "writing-but-not-responding",
         facts.name,

@@ -1,4 +1,4 @@
-"""Read why members that are running have no leader. A healthy cluster, or one with too few members, is not probed."""
+"""Read why members that are running do not serve. A healthy cluster, or one with too few members, is not probed."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.preflight.stopped import is_stopped
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import activity
+from requorum.facts.machine import activity, running
 from requorum.facts.machine.activity import Activity, State
 from requorum.facts.machine.process import Process
+from requorum.facts.machine.running import RunningEtcd
 from requorum.facts.network import peers
+from requorum.facts.state import service_log
 from requorum.remote import Remote, RemoteError, harmless
 
 
@@ -26,18 +28,31 @@ def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> A
     found = activity.parse(_output(remote, harmless(command)), process)
     if not is_thorough:
         return found
-    return replace(found, errors=activity.parse_errors(_output(remote, activity.ERRORS_COMMAND)))
+    return replace(found, errors=service_log.parse_errors(_output(remote, service_log.ERRORS_COMMAND), process))
+
+
+def ask_process(remote: Remote, facts: HostFacts) -> RunningEtcd | None:
+    """Ask an unhealthy member's process. A learner, or a member that denies access, has already said why it does not serve."""
+    process = _process_of(facts)
+    status = facts.api.status
+    if process is None or facts.api.is_healthy or facts.api.denied or (status and status.is_learner):
+        return None
+    command = running.command(facts.conf, process, may_have_leader=status is None or bool(status.leader))
+    member_id = facts.data.node_id if facts.data else None
+    return running.parse(_output(remote, harmless(command)), facts.conf, process, member_id)
 
 
 def should_have_leader(reached: Collection[HostFacts]) -> bool:
     """Return whether a member runs without serving, although there is a quorum or enough members run for one."""
-    running = [f.data for f in reached if f.data and not lacks_usable_data(f) and not is_stopped(f)]
+    if any(facts.data and facts.data.busy for facts in reached):  # Without a leader, etcd has nothing to write.
+        return True
+    waiting = [f.data for f in reached if f.data and not lacks_usable_data(f) and not is_stopped(f)]
     has_quorum = any(facts.api.is_healthy for facts in reached)
-    return any(has_quorum or len(running) >= quorum_of(len(voters_of(data.members))) for data in running)
+    return any(has_quorum or len(waiting) >= quorum_of(len(voters_of(data.members))) for data in waiting)
 
 
 def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts]) -> dict[str, HostFacts]:
-    """Return the facts of the hosts that have data, with their links to each other and their activity."""
+    """Return the facts of the hosts that have data, with their links to each other and what their processes show."""
     members = [facts for facts in reached if facts.has_data and not facts.move]
     urls = [(facts.name, url) for facts in members for url in _listed_urls(facts) if peers.can_probe(url)]
 
@@ -50,9 +65,14 @@ def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts])
         is_explained = facts.activity and facts.activity.state is not State.WAITING
         return facts.activity if is_explained else observe(remotes[facts.name], facts, is_thorough=True)
 
-    with ThreadPoolExecutor(max_workers=2 * len(members) or 1) as pool:
-        results = zip(members, pool.map(links_of, members), pool.map(activity_of, members), strict=True)
-        return {facts.name: replace(facts, links=links, activity=seen) for facts, links, seen in results}
+    with ThreadPoolExecutor(max_workers=3 * len(members) or 1) as pool:
+        links = pool.map(links_of, members)
+        activities = pool.map(activity_of, members)
+        answers = pool.map(lambda facts: ask_process(remotes[facts.name], facts), members)
+        return {
+            facts.name: replace(facts, links=next(links), activity=next(activities), running=next(answers))
+            for facts in members
+        }
 
 
 def _listed_urls(facts: HostFacts) -> tuple[str, ...]:

@@ -12,11 +12,9 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.deployment.runtime import LOG
 from requorum.facts.machine.process import IS_RUNNING, Process
 from requorum.facts.network import peers
 from requorum.facts.shell import CTL
-from requorum.parsing.etcd_log import readable_log
 
 _SAMPLES = 7
 """They are half a second apart."""
@@ -47,12 +45,6 @@ is_deadlocked() {  # succeeds if etcd serves HTTP to this client, but lets a req
 }
 """
 
-ERRORS_COMMAND = f"""#: the last errors in etcd's service log
-{LOG}etcd_log 400 2>/dev/null | grep -aiE '"level":"(warn|error|fatal|panic)"| [WEC] \\| |error|fail|cannot|could not|mismatch' |
-  grep -avE '"level":"(info|debug)"|took too long|request stats|rejected connection.*EOF' | tail -n 100 | cut -c 1-1500
-"""
-"""Slow requests are left out, because their lines contain keys. So are the connections that a probe has closed."""
-
 
 class State(Enum):
     WAITING = auto()
@@ -72,7 +64,7 @@ class Activity:
     disks: tuple[str, ...] = ()
     """The device and mount point of its data and WAL."""
     errors: tuple[str, ...] = ()
-    """The last distinct errors in its service log."""
+    """The last distinct errors that this process has logged."""
     has_exited: bool = False
     """The process ended before or while it was observed."""
 
@@ -126,12 +118,3 @@ def parse(output: str, process: Process) -> Activity:
         elif values.get("answer") == "SILENT":
             state = State.BUSY if "young" in values else State.HUNG
     return Activity(process, state, tuple(dict.fromkeys(text for key, text in pairs if key == "disk")))
-
-
-def parse_errors(output: str) -> tuple[str, ...]:
-    """Return the last few messages in the output of ERRORS_COMMAND that differ in more than their numbers."""
-    distinct: dict[str, str] = {}
-    for line in reversed(output.splitlines()):
-        message = "".join(filter(str.isprintable, readable_log(line)))[:240]
-        distinct.setdefault(re.sub(r"[0-9a-f]*\d[0-9a-f]*", "", message), message)
-    return tuple(filter(None, distinct.values()))[:4][::-1]

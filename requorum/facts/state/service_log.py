@@ -1,4 +1,4 @@
-"""Read from etcd's service log whether it crashes on its data, and when it lost its leader.
+"""Read from etcd's service log whether it crashes on its data, which errors it reports, and when it lost its leader.
 
 The survey reads only part of a database, so damaged files can look intact. A crash counts only if it ended the last
 start, its message blames the data, and the files have not been changed since.
@@ -13,8 +13,10 @@ from datetime import datetime
 
 from requorum.etcd.storage.data_dir import Crash
 from requorum.facts.deployment.runtime import LOG
-from requorum.facts.machine.process import IS_RUNNING
+from requorum.facts.machine.process import IS_RUNNING, Process
 from requorum.parsing.etcd_log import readable_log
+from requorum.parsing.urls import HIDDEN
+from requorum.remote.recording import recorded_errors
 
 FATAL = (
     r'"level":"(fatal|panic)"| C \| |^[^ ]+ ([^ ]+ [^ ]+: )?(panic|fatal error): '
@@ -37,6 +39,22 @@ echo "${{changed:-0}}"
 timed_log 3000 2>/dev/null | grep -aE -A 16 '{FATAL}|{_STARTED}' | tail -n 60 | cut -c 1-800
 true
 """
+
+ERRORS_COMMAND = f"""#: the last errors in etcd's service log
+{LOG}echo "$(date +%s.%N) $(cut -d ' ' -f 1 /proc/uptime)"
+timed_log 400 2>/dev/null |
+  grep -aiE '"level":"(warn|error|fatal|panic)"| [WEC] \\| |error|fail|cannot|could not|mismatch|file descriptor' |
+  grep -avE '"level":"(info|debug)"|took too long|request stats|rejected connection.*EOF' | tail -n 100 | cut -c 1-1500
+"""
+"""Prints the time and the uptime, and then the errors.
+
+Slow requests are left out, because their lines contain keys. So are the connections that a probe has closed.
+"""
+_ERRORS_QUOTED = 4
+_TICKS_PER_SECOND = 100
+_SENDER = re.compile(r"\S+ \S+ \S+\[(\d+)\]: ")
+_BARE_CREDENTIALS = re.compile(r"[^\s\"/:]+:(?!//\[redacted\]@)\S+@")
+"""Go quotes the address of a proxy that it cannot parse, which may lack a scheme or have a slash in its password."""
 
 LINES = 50_000
 """How many of the newest lines are searched for the leader. A member without one logs several lines per second."""
@@ -91,6 +109,42 @@ def parse_copy_crash(log: str) -> Crash | None:
     """Return the crash in the last lines of a sandbox etcd; None if it gave no reason, or one that concerns the host."""
     fatal = [line for line in log.splitlines() if re.search(FATAL, f"time {line}")]
     return Crash(_shortened(readable_log(fatal[0]))) if fatal and not _OTHER_CAUSE.search(log) else None
+
+
+def parse_errors(output: str, process: Process | None = None) -> tuple[str, ...]:
+    """Return the last few messages in the output of ERRORS_COMMAND that differ in more than their numbers.
+
+    With `process`, only its own lines count.
+    """
+    clocks, _, log = output.partition("\n")
+    if process is not None:
+        log = _select_own_lines(log, process, clocks)
+    distinct: dict[str, str] = {}
+    for _, text in reversed(list(_timed_lines(log))):
+        message = _BARE_CREDENTIALS.sub(f"{HIDDEN}@", readable_log(recorded_errors(text)))
+        message = "".join(filter(str.isprintable, message))[:240]
+        distinct.setdefault(re.sub(r"[0-9a-f]*\d[0-9a-f]*", "", message), message)
+    return tuple(filter(None, distinct.values()))[:_ERRORS_QUOTED][::-1]
+
+
+def _select_own_lines(log: str, process: Process, clocks: str) -> str:
+    """Return the lines that a process has logged. Under a container engine or a wrapper, only their time shows that."""
+    try:
+        now, uptime = map(float, clocks.split())
+    except ValueError:
+        return ""
+    started = now - uptime + process.started / _TICKS_PER_SECOND
+    with_own_id = []
+    since_start = []
+    for line in log.splitlines():
+        at, _ = next(_timed_lines(line), (0.0, ""))
+        sender = _SENDER.match(line)
+        pid = int(sender[1]) if sender else None
+        if pid == process.pid and at >= started - _SLACK_SECONDS:
+            with_own_id.append(line)
+        elif pid != 1 and at > started:
+            since_start.append(line)
+    return "\n".join(with_own_id or since_start)
 
 
 def parse_leader_loss(output: str) -> float | None:

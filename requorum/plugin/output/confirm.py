@@ -172,7 +172,7 @@ def resurvey_if_stale(run: Run) -> None:
     if run.acts:
         news += [f"{label}: {text}" if label else text for label, text in current[1:] if (label, text) not in confirmed]
     if current[0] != confirmed[0]:
-        news.insert(0, f"The verdict is now {run.current_diagnosis.verdict.value}.")
+        news.insert(0, f"The verdict is now {run.current_diagnosis.reported_verdict.value}.")
     raise NotConfirmedError(
         "\n".join(["The cluster has changed since you confirmed.", *(news or ["There is less to do now."])]),
         "Run the same command again. It will survey the hosts and ask again.",

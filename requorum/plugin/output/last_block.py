@@ -136,6 +136,8 @@ def _members(ended: Ended, final: Diagnosis | None) -> str:
     if ended.healthy:
         is_in_answer = ended.result in ("recovered", "healthy")
         return "" if is_in_answer else f"{len(ended.healthy)} of {len(ended.healthy) + len(ended.missing)} healthy"
+    if final.reported_verdict is Verdict.DEGRADED:
+        return ""
     return "no quorum" if final.verdict is Verdict.LOST or final.down else ""
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from textwrap import indent
 
+from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import Routine
 from requorum.engine import locks
@@ -105,7 +106,9 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
     meanings = (diagnosis.meaning, *(one.explain_verdict() for one in procedures))
     meaning = next(filter(None, meanings), _MEANINGS[diagnosis.verdict])
     if is_brief:
-        heading = labelled("verdict", f"{diagnosis.verdict.value} (cluster {run.inventory.cluster}). {meaning}")
+        heading = labelled(
+            "verdict", f"{diagnosis.reported_verdict.value} (cluster {run.inventory.cluster}). {meaning}"
+        )
         items = [(label, flowed("\n".join(texts))) for one in procedures for label, *texts in one.inputs()]
         notable = [line.partition(": ") for line in evidence if not isinstance(line, Routine)]
         hosts = run.inventory.all_names
@@ -115,7 +118,7 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = (), *, is_brief: 
             items.append(("evidence", flowed("\n".join(merged))))
         members = indent(members_table(run), " " * LABEL_WIDTH)
         return [(heading, "bold"), (members, ""), *((labelled(*item), "") for item in items)]
-    heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", meaning)
+    heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.reported_verdict.value}", meaning)
     parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
     parts += [(f"\n{labelled(*item)}", "") for one in procedures for item in one.inputs()]
     return [*parts, (f"\n{labelled('evidence', *evidence)}", "")] if evidence else parts
@@ -155,6 +158,8 @@ def _etcd_state(facts: HostFacts) -> str:
         return "learner"
     if facts.api.is_healthy:
         return "healthy"
+    if is_in_quorum(facts):
+        return "in quorum"
     if facts.processes:
         return "unhealthy"
     if facts.fenced:

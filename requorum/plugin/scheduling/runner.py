@@ -92,9 +92,10 @@ def _encode_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _decode_problem(fields: dict[str, Any]) -> Problem:
-    decisions = Decisions(**fields["decisions"])
-    evidence = Evidence.__members__.get(fields["evidence"])
-    return Problem(**fields | {"decisions": decisions, "evidence": evidence})
+    values = dict(fields)
+    values["decisions"] = Decisions(**fields["decisions"])
+    values["evidence"] = Evidence.__members__.get(fields["evidence"])
+    return Problem(**values)
 
 
 class StepRunner:

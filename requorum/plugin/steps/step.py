@@ -22,7 +22,7 @@ from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
-from requorum.facts.machine import activity
+from requorum.facts.state import service_log
 from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.site.actions import SiteAction
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
@@ -31,7 +31,6 @@ from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_messa
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
-from requorum.remote.recording import recorded_errors
 from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
 
@@ -261,8 +260,8 @@ def _with_logged_errors(failure: Failure, run: Run) -> Failure:
             ended = replace(facts, ending=run.surveyor.ending(facts))
             if ended.ending and ended.ending.at > facts.machine.clock:
                 return replace(failure, details=(*failure.details, describe_ending(ended)))
-            log = run.remotes[facts.name].run(activity.ERRORS_COMMAND, seconds=15).stdout
-            errors = [one for one in activity.parse_errors(recorded_errors(log)) if one not in failure.found]
+            log = run.remotes[facts.name].run(service_log.ERRORS_COMMAND, seconds=15).stdout
+            errors = [one for one in service_log.parse_errors(log) if one not in failure.found]
     quoted = "\n  ".join(
         ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
     )

@@ -26,7 +26,7 @@ from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
 from requorum.facts.marker import Restore
 from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.location import is_url
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.procedures import consequences
 from requorum.procedures.base import Item, Procedure
 from requorum.procedures.restore.facts import compare_hosts
@@ -177,7 +177,9 @@ class RestoreProcedure(Procedure):
         remotes = {name: run.remotes[name] for name in run.reached}
         given, revision = run.request.restore, run.request.to_revision
         advice = offer_alternative(given, run.inventory, remotes, run.folder.parent, ids, revision)
-        return with_remedy(without_call_for_snapshot(found), damage, damage.remedy, advice)
+        return with_remedy(
+            without_call_for_snapshot(found), damage, damage.remedy, advice, evidence=Evidence.OPERATOR_REQUEST
+        )
 
     def applies(self) -> bool:
         return self._restore is not None

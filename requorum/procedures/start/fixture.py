@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from requorum import operations
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.changes.restart import EXITED
-from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.hosts import check_not_forced
+from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem
 from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.survey.leaderless import probe_members
@@ -91,23 +91,27 @@ class Starter:
         """Return why running members do not serve. Without an outside cause, record that starting them has not helped."""
         hosts = self._probe()
         failed = [facts for facts in hosts if not facts.api.is_healthy]
-        reasons = {facts.name: describe_failure(facts) for facts in failed if facts.name in self._started_at}
-        return check_running(failed, hosts) or self._explain(executor, reasons, have_exited=False)
+        if causes := [*check_running(failed, hosts), *(cause for facts in failed for cause in check_process(facts))]:
+            return causes
+        started = [facts for facts in failed if facts.name in self._started_at]
+        if exits := {facts.name: describe_failure(facts) for facts in started if is_stopped(facts)}:
+            return self._explain(executor, exits)
+        if not started:
+            return []
+        for facts in started:
+            executor.apply(record_exit(facts, describe_failure(facts)))
+        return [unknown_cause_problem(started, has_quorum=len(failed) < len(hosts), may_restart=False)]
 
-    def _explain(self, executor: Executor, reasons: Mapping[str, str], *, have_exited: bool = True) -> list[Problem]:
-        """Record why these hosts' members have failed, and find out whether their data is the cause."""
-        surveyor, found, hosts = self._cluster.run.surveyor, self._cluster.diagnosis, []
+    def _explain(self, executor: Executor, reasons: Mapping[str, str]) -> list[Problem]:
+        """Record why these hosts' members have exited, and find out whether their data is the cause."""
+        surveyor = self._cluster.run.surveyor
+        hosts = []
         for name, reason in reasons.items():
             surveyor.trials.clear()  # An image's etcd may not have been available to an earlier trial.
             facts = self._cluster.member(name).read_facts("mark", "conf", "unit", "process", "api", "machine")
             executor.apply(record_exit(facts, reason))
-            hosts.append(surveyor.with_data(facts) if have_exited else facts)
-        running = [name for name in found.members if name not in reasons or not have_exited]
-        force = Decisions(survivor=running[0] if running and len(found.members) > 1 else "")
-        return [
-            exit_problem(facts, force if found.down else Decisions(replace=(name,)), reasons[name])
-            for name, facts in try_copies(surveyor, hosts).items()
-        ]
+            hosts.append(surveyor.with_data(facts))
+        return [exit_problem(facts, reasons[name]) for name, facts in try_copies(surveyor, hosts).items()]
 
     def _wait(self, executor: Executor, etcd: EtcdMember, *, serves: bool) -> dict[str, str]:
         """Wait for a member. If this run has started it and it has exited, return the reason under the host's name."""

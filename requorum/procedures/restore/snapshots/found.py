@@ -14,7 +14,7 @@ from requorum.audit.text import size
 from requorum.audit.times import age
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines
-from requorum.problems import Problem
+from requorum.problems import REBUILD, Evidence, Problem
 
 _SHOWN, _SHOWN_OTHERS = 8, 3
 _FIRST = "These snapshots were found, highest revision first:"
@@ -45,9 +45,12 @@ class FoundSnapshot:
     is_encrypted: bool = False
 
 
-def with_remedy(diagnosis: Diagnosis, old: Problem, *remedy: str) -> Diagnosis:
-    """Return the diagnosis with these lines as the remedy of one of its problems."""
-    new = replace(old, remedy=lines(*remedy))
+def with_remedy(diagnosis: Diagnosis, old: Problem, *remedy: str, evidence: Evidence | None = None) -> Diagnosis:
+    """Return the diagnosis with these lines, which advise a restore or a salvage, as the remedy of one of its problems.
+
+    `evidence` is needed if that problem has none.
+    """
+    new = replace(old, remedy="", evidence=evidence or old.evidence).offering(REBUILD, *remedy)
     return replace(
         diagnosis,
         problems=tuple(new if problem is old else problem for problem in diagnosis.problems),

@@ -18,7 +18,9 @@ from requorum.engine.run import Run
 from requorum.facts.marker import Marker
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.last_block import describe_failures
+from requorum.problems import Problem
 from requorum.procedures import decision, inspection
 from requorum.procedures.outlook import look_ahead
 from requorum.procedures.start.procedure import StartRepair
@@ -46,6 +48,9 @@ class Outcome:
     """The causes and the advice of a refusal, as the terminal shows them."""
     messages: tuple[str, ...] = field(default=(), compare=False)
     """The evidence, the possible loss, and the texts of each problem."""
+    problems: tuple[Problem, ...] = field(default=(), compare=False)
+    confirmation: str = field(default="", compare=False)
+    """What the operator confirms, if the run forces by their choice."""
 
     @property
     def salvages(self) -> bool:
@@ -68,10 +73,11 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
         patch.setattr(decision, "look_ahead", lambda *_: outlook)
         run.adopt(decision._add_outlook(run, found, ()))
         output = "\n".join(describe_failures(run, ())) if problems else ""
+        confirmation = confirmation_text(run) if found.acts and found.is_force_chosen else ""
     texts = (*found.proof, str(found.loss), *(text for one in problems for text in (one.summary, one.remedy)))
     return Outcome(
         given=given,
-        verdict=found.verdict.value,
+        verdict=found.reported_verdict.value,
         codes=tuple(sorted({problem.code for problem in problems})),
         asked=outlook.decisions,
         acts=found.acts,
@@ -83,6 +89,8 @@ def recover(state: str, given: Decisions = UNDECIDED) -> Outcome:
         removals=tuple(member.id for member in found.removals),
         output=output,
         messages=texts,
+        problems=problems,
+        confirmation=confirmation,
     )
 
 

@@ -33,8 +33,10 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Log, LogEnd
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine.activity import Activity
+from requorum.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.facts.marker import Marker
 from requorum.facts.network import ports
+from requorum.facts.network.peers import Outcome
 from requorum.facts.state import ending
 from requorum.facts.state.api import Api, Hash, Member, MemberList, Status
 from requorum.inventory import Inventory
@@ -82,7 +84,11 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (Surveyor, "data", lambda _, facts: fake.data(facts.name)),
         (Surveyor, "crash", lambda _, facts: fake.crash(facts.name)),
         (surveyor, "observe", lambda _, facts: Activity(facts.processes[0]) if facts.processes else None),
-        (surveyor, "probe_members", lambda *_: {}),  # The network is intact.
+        (
+            surveyor,
+            "probe_members",
+            lambda _, reached: {facts.name: fake.ask(facts) for facts in reached},
+        ),  # The network is intact.
         (surveyor, "locate_member", _locate),
         (trial, "_try_copy", lambda _, facts: fake.try_copy(facts.name)),
         (locks, "lock_all_hosts", lambda _: None),
@@ -156,6 +162,20 @@ class FakeHosts:
                 addresses=(urlsplit(builders.peer(host.address)).hostname,),
             ),
         )
+
+    def ask(self, facts: HostFacts) -> HostFacts:
+        host = self._hosts[facts.name]
+        if not (host.is_running and host.obstacle):
+            return facts
+        connections = 874 if host.obstacle == "leak" else 3
+        running = RunningEtcd(
+            serving_urls=("https://127.0.0.1:2379",) if host.leader else (),
+            failed_urls=(FailedUrl(builders.client(host.address), Outcome.SILENT),),
+            open_files=connections + 20,
+            file_limit=1024,
+            clients={"192.0.2.99": connections},
+        )
+        return replace(facts, running=running)
 
     def _cause_on(self, host: Host) -> str:
         return "" if "REMOVED" in self._world.options else host.cause
@@ -260,6 +280,8 @@ def _locate(remote: Remote, facts: HostFacts, reached) -> HostFacts:
 def _api(host: Host) -> Api:
     """Return a member's responses. It gives none unless it has had a leader since it started."""
     disk, leader = host.disk, host.leader
+    if host.obstacle:
+        return builders.DEAF
     if not host.is_running or not (leader or host.kind in ("current", "lagging", "learner", "diverged")):
         return builders.DEAF
     alarms = tuple(f"memberID:160 alarm:{kind} " for kind in disk.alarms)

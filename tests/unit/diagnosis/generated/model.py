@@ -5,7 +5,8 @@ A state is one line, with a word for each host and then any options:
     current lagging:stopped forced+writes:off PURGED NOSPACE
 
 A word gives the host's data and, after a colon, its condition, which is `running` by default. A condition may
-also be one of CAUSES, which keeps etcd from starting on good data. `+writes` means that clients have written to the new
+also be one of CAUSES, which keeps etcd from starting on good data, or one of OBSTACLES, which keeps it from serving.
+`+writes` means that clients have written to the new
 history, provided that enough hosts have it for a quorum. Each write creates its own key.
 
 The network is intact within one history. Two histories never mix their entries: where they could, one is stopped.
@@ -64,6 +65,11 @@ CAUSES = {
     "unmounted": "the data disk is not mounted",
     "bad-key": "etcd cannot read its private key",
     "wrapper": "a wrapper script exits without a word",
+}
+OBSTACLES = {
+    "leak": "etcd runs and votes, but a client holds all of its connections",
+    "firewall": "etcd runs and votes, but its advertised client URL is blocked",
+    "mystery": "etcd runs, but takes part in no quorum, and nothing shows why",
 }
 CIRCUMSTANCES = {
     "ONCE": "the cause has ended one start, a while ago; otherwise it ends one every few seconds",
@@ -168,6 +174,8 @@ class Host:
     condition: str
     cause: str = ""
     """The one of CAUSES for which it is stopped."""
+    obstacle: str = ""
+    """The one of OBSTACLES for which it does not serve."""
     disk: Disk | None = None
     is_running: bool = False
     leader: Host | None = None
@@ -307,6 +315,7 @@ class World:
             free = [host for host in self._running() if host.leader is None and host.has_own_member]
             group = [host for host in free if host.disk.can_follow(disk)]
             group = [leader] if len(disk.peers) == 1 else group
+            group = [host for host in group if host.obstacle != "mystery"]
             members = [host.disk.member for host in group]
             if leader not in group or disk.member.is_learner or not disk.is_majority(members):
                 continue
@@ -323,6 +332,7 @@ def _parse_host(number: int, word: str) -> Host:
     data, _, condition = word.partition(":")
     kind, condition = data.removesuffix("+writes"), condition or "running"
     cause, condition = (condition, "stopped") if condition in CAUSES else ("", condition)
+    obstacle, condition = (condition, "running") if condition in OBSTACLES else ("", condition)
     if (data not in ORIGINAL and kind not in SEPARATE) or condition not in CONDITIONS:
         raise ValueError(f"{word!r} describes no host")
-    return Host(number, kind, kind != data, condition, cause)
+    return Host(number, kind, kind != data, condition, cause, obstacle)

@@ -13,9 +13,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict import restart
 from requorum.etcd.storage.data_dir import Crash, Trial
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from tests.unit.diagnosis.generated import fakes, journals, test_properties
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
@@ -40,7 +41,7 @@ EXAMPLES = (
 )
 
 
-def decode_outside_state(choices: bytes) -> str:
+def decode_outside_state(choices: bytes, causes=CAUSES) -> str:
     """Return a state with one cause on one host, a majority or all. In half of them, the data has no unusual fault."""
     cause, spread, first, mixture, circumstances = choices[:5]
     words = decode_state(choices[5:]).split()
@@ -48,7 +49,7 @@ def decode_outside_state(choices: bytes) -> str:
     if mixture < 128:
         hosts = [re.sub(r"^[^:]+", ("current", "lagging", "current", "empty")[len(word) % 4], word) for word in hosts]
     for index in range(first, first + (1, len(hosts) // 2 + 1, len(hosts))[spread % 3]):
-        hosts[index % len(hosts)] = f"{hosts[index % len(hosts)].partition(':')[0]}:{list(CAUSES)[cause % len(CAUSES)]}"
+        hosts[index % len(hosts)] = f"{hosts[index % len(hosts)].partition(':')[0]}:{list(causes)[cause % len(causes)]}"
     options += [one for bit, one in enumerate(("ONCE", "TRIED", "NO-SANDBOX")) if circumstances >> bit & 1]
     return " ".join([*hosts, *options])
 
@@ -82,8 +83,7 @@ def a_failed_start_gives_up_no_data(world: World) -> Violations:
     """After a failed start, `--survivor` is the operator's way to ask for a forced one. It must not be recommended for that."""
     needed = {one for outcome in commands(merely_stopped(world)) for one in given_up(world, outcome)}
     for outcome in commands(world):
-        done = replace(outcome, acts=False, forces=False) if outcome.given.survivor else outcome
-        if needless := given_up(world, done) - needed:
+        if needless := given_up(world, outcome) - needed:
             yield outcome, f"the failed start leads to {', '.join(sorted(needless))}"
 
 
@@ -118,6 +118,7 @@ PROPERTIES = (
     a_refusal_names_the_cause,
     without_the_cause_the_same_command_ends_the_outage,
     messages_are_complete_and_said_once,
+    test_properties.advice_that_gives_up_data_has_true_evidence,
 )
 
 
@@ -149,7 +150,11 @@ def test_a_lasting_cause_is_refused_until_it_is_removed(cause, spread):
 
 def _recommend_flags(monkeypatch):
     explain = restart.exit_problem
-    monkeypatch.setattr(restart, "exit_problem", lambda facts, flags: replace(explain(facts, flags), decisions=flags))
+
+    def blame(facts):
+        return replace(explain(facts), decisions=Decisions(lost=(facts.name,)), evidence=Evidence.DAMAGED_DATA)
+
+    monkeypatch.setattr(restart, "exit_problem", blame)
 
 
 def _blame_the_data(monkeypatch):
@@ -157,7 +162,7 @@ def _blame_the_data(monkeypatch):
 
 
 def _say_nothing(monkeypatch):
-    monkeypatch.setattr(restart, "exit_problem", lambda facts, _: Problem("member-exits", facts.name, "It said: "))
+    monkeypatch.setattr(restart, "exit_problem", lambda facts: Problem("member-exits", facts.name, "It said: "))
 
 
 def _remember_forever(monkeypatch):
@@ -169,6 +174,7 @@ def _remember_forever(monkeypatch):
     ("break_product", "find_violations", "fault"),
     [
         (_recommend_flags, a_failed_start_gives_up_no_data, "the failed start leads to"),
+        (_recommend_flags, test_properties.advice_that_gives_up_data_has_true_evidence, "with the evidence"),
         (_blame_the_data, a_failed_start_gives_up_no_data, "dropping etcd-2"),
         (_say_nothing, a_refusal_names_the_cause, "the cause is not named"),
         (_say_nothing, messages_are_complete_and_said_once, "nothing follows"),
@@ -178,5 +184,6 @@ def _remember_forever(monkeypatch):
 def test_each_property_can_fail(break_product, find_violations, fault, state, monkeypatch):
     break_product(monkeypatch)
     monkeypatch.setitem(globals(), "recover", recover.__wrapped__)
+    monkeypatch.setattr(test_properties, "recover", recover)
     with pytest.raises(AssertionError, match=fault):
         check(find_violations, state)

@@ -7,6 +7,7 @@ A failure prints its state in the notation of `model`. To keep that state as a t
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import product
@@ -18,6 +19,7 @@ from hypothesis import strategies as st
 from lab.drawn.messages import find_flaws
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.verdict.loss import Loss, Unread
+from requorum.problems import Evidence
 from tests.unit.diagnosis.generated import fakes
 from tests.unit.diagnosis.generated.adapter import Outcome, recover
 from tests.unit.diagnosis.generated.fakes import name_of
@@ -48,6 +50,8 @@ EXAMPLES = (
     "restored+writes restored+writes current:stopped PURGED BUSY",
     "bootstrapped+writes bootstrapped+writes current:stopped PURGED BUSY",
 )
+
+GIVES_UP = re.compile("--(survivor|lost|replace|accept-loss|restore|to-revision|rescue)")
 
 Violations = Iterator[tuple[Outcome, str]]
 
@@ -283,6 +287,23 @@ def an_unrelated_cluster_is_touched_only_if_named(world: World) -> Violations:
                     yield plan, "an unrelated cluster is changed"
 
 
+def advice_that_gives_up_data_has_true_evidence(world: World) -> Violations:
+    """The model says which evidence there can be. Intact hosts that were all reached provide none."""
+    possible = set()
+    if any(not host.is_reached or host.kind == "unrelated" for host in world.hosts):
+        possible.add(Evidence.UNREACHABLE_HOST)
+    if any(host.kind not in ("current", "lagging") or host.cause == "unmounted" for host in world.hosts):
+        possible |= {Evidence.DAMAGED_DATA, Evidence.MISSING_DATA, Evidence.CONFLICTING_DATA}
+    if "CORRUPT" in world.options:
+        possible.add(Evidence.CONFLICTING_DATA)
+    for outcome in first_commands(world):
+        requested = {Evidence.OPERATOR_REQUEST} if outcome.given else set()
+        for problem in outcome.problems:
+            advice = f"{problem.remedy} {problem.decisions}"
+            if GIVES_UP.search(advice) and problem.evidence not in possible | requested:
+                yield outcome, f"{problem.code} gives up data with the evidence {problem.evidence}"
+
+
 def find_bad_messages(outcomes: Iterable[Outcome]) -> Violations:
     for outcome in outcomes:
         yield from ((outcome, flaw) for text in (outcome.output, *outcome.messages) for flaw in find_flaws(text))
@@ -302,6 +323,7 @@ PROPERTIES = (
     nothing_is_forced_next_to_another_quorum,
     an_unrelated_cluster_is_touched_only_if_named,
     messages_are_complete_and_said_once,
+    advice_that_gives_up_data_has_true_evidence,
 )
 
 

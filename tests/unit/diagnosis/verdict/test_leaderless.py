@@ -78,15 +78,16 @@ def test_without_a_cause_the_errors_are_quoted_and_a_survivor_can_be_forced() ->
     hosts = [running(n) for n in range(3)]
     (problem,) = diagnosed(*hosts).problems
     assert all(f"error of m{n}" in problem.summary for n in range(3))
-    assert problem.decisions == Decisions(survivor=name(0))
+    assert not problem.decisions
     assert with_survivor(*hosts).verdict is Verdict.LOST
-    assert diagnosed(healthy(0), hosts[1], healthy(2)).problems[0].decisions == Decisions(replace=names(1))
+    assert not diagnosed(healthy(0), hosts[1], healthy(2)).problems[0].decisions
 
 
 def test_running_member_is_not_replaced_because_a_start_has_not_helped() -> None:
     (problem,) = diagnosed(healthy(0), after_start(running(1)), healthy(2)).problems
-    assert (problem.code, problem.decisions) == ("member-exits", Decisions())
-    assert f"`--replace {name(1)}`" in problem.remedy
+    assert (problem.code, problem.decisions) == ("member-stopped", Decisions())
+    assert "--replace" not in problem.remedy
+    assert "restart" not in problem.remedy
 
 
 def test_force_after_a_failed_start_needs_the_loss_accepted() -> None:

@@ -45,7 +45,7 @@ def test_lost_when_two_of_three_are_emptied() -> None:
     assert found.survivor == name(0)
     assert (found.members, found.others, found.joiners, found.missing) == (names(0), names(1, 2), names(1, 2), ())
     assert Unread.UNKNOWN.value in found.loss
-    assert "At most 1 of the 2 members needed for a quorum can come back." in found.proof
+    assert "Quorum needs 2 members, and only 1 can come back." in found.proof
 
 
 @pytest.mark.parametrize(("committed", "verdict"), [(98, Verdict.LOST), (99, Verdict.LOST), (100, Verdict.UNFINISHED)])
@@ -112,7 +112,7 @@ def test_not_lost_when_two_of_five_are_gone() -> None:
     [
         (stopped(1), "`requorum recover` starts"),
         (stopped(1, masked=True), "systemctl unmask etcd"),
-        (leaderless(1), f"--survivor {name(0)}"),
+        (leaderless(1), "journalctl -u etcd"),
     ],
 )
 def test_restartable_says_how_to_continue(host: HostFacts, expected: str) -> None:

@@ -16,7 +16,6 @@ import pytest
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.storage import raft_snapshot
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
-from requorum.facts.machine import activity
 from requorum.facts.network import peers
 from requorum.facts.state import ending, service_log
 from requorum.platforms.flannel.platform import FlannelPlatform
@@ -83,7 +82,7 @@ class Counted(LocalShell):
         if "\n{ dial " in script:  # the recorded WAL lists members that are on none of these hosts
             self.probes += 1
             return Said(0, "", "")
-        if peers.ASK in script or script == activity.ERRORS_COMMAND:  # the recorded addresses must not be contacted
+        if peers.ASK in script or script == service_log.ERRORS_COMMAND:  # the recorded addresses must not be contacted
             self.probes += 1
             return Said(0, "", "")
         known = {raft_snapshot.command(f"{self.data}/member/snap", f"{self.data}/member/wal"): "snapshots"}

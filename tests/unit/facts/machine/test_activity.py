@@ -100,8 +100,3 @@ def test_request_over_tls_ends_at_the_status_line(response: str, limit: int, out
     with fake_etcd(KEEP_OPEN.format(pem=pem, response=response)) as (_, url):
         said = output_of(f"pid=0{peers.ASK}limit={limit} ask {url.replace('http', 'https')}")
     assert said.strip() == outcome
-
-
-def test_repeated_errors_are_quoted_once() -> None:
-    log = "cluster ID mismatch\n" + "".join(f'{{"level":"warn","msg":"failed after {n}ms"}}\n' for n in range(9))
-    assert activity.parse_errors(log) == ("cluster ID mismatch", "failed after 8ms")

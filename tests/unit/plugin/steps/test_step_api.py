@@ -14,8 +14,8 @@ import pytest
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.journal.records import WaitBegan
 from requorum.engine.run import Run
-from requorum.facts.machine.activity import ERRORS_COMMAND
 from requorum.facts.state import ending
+from requorum.facts.state.service_log import ERRORS_COMMAND
 from requorum.plugin.steps import full_disks, waiting
 from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
@@ -59,7 +59,8 @@ def test_the_failure_block_of_require() -> None:
 def test_a_failure_quotes_the_log_that_it_refers_to(
     run: Run, monkeypatch: pytest.MonkeyPatch, advice: str, is_quoted: bool
 ) -> None:
-    fake_outputs = {ERRORS_COMMAND: SimpleNamespace(stdout='{"level":"warn","msg":"prober failed","error":"no route"}')}
+    log = '90 90\n1970-01-01T00:01:00Z {"level":"warn","msg":"prober failed","error":"no route"}'
+    fake_outputs = {ERRORS_COMMAND: SimpleNamespace(stdout=log)}
     fake_outputs[ending.COMMAND] = SimpleNamespace(stdout="")
     monkeypatch.setattr(run.remotes[name(0)], "run", lambda command, seconds: fake_outputs[command])
     run.survey = survey(stopped(0))

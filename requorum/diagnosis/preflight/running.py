@@ -1,0 +1,246 @@
+"""Explain why a member that runs on intact data does not serve.
+
+Invariant: none of these findings is evidence against the data, so no remedy here gives up a member.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
+from urllib.parse import urlsplit
+
+from requorum.diagnosis.ending import definition_of
+from requorum.diagnosis.preflight.start_failures import down_reasons
+from requorum.diagnosis.wording import command, lines, names_of
+from requorum.facts.host import HostFacts
+from requorum.facts.machine.running import RESERVED_FILES, FailedUrl, RunningEtcd
+from requorum.facts.network.peers import Outcome
+from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.parsing.urls import THIS_MACHINE, host_of
+from requorum.problems import Problem
+
+
+def is_in_quorum(facts: HostFacts) -> bool:
+    """Return whether a member is part of a quorum, although it does not serve at an advertised client URL."""
+    if facts.running is None or not facts.processes:
+        return False
+    return facts.running.has_quorum and bool(facts.running.failed_urls)
+
+
+def describe_quorum_of(facts: HostFacts) -> str:
+    """Return how a member has shown that there is a quorum; empty if it has not."""
+    if facts.running is None or not facts.running.has_quorum:
+        return ""
+    if facts.running.serving_urls:
+        return f"It is part of a quorum: it serves a linearizable read at {facts.running.serving_urls[0]}."
+    return f"It is part of a quorum: its metrics at {facts.running.committing_urls[0]} show a leader that works."
+
+
+def check_process(facts: HostFacts) -> list[Problem]:
+    """Return the cause that the running process has shown, if there is one."""
+    running = facts.running
+    if running is None:
+        return []
+    if running.is_at_file_limit:
+        return [_file_limit_problem(facts, running)]
+    if is_in_quorum(facts):
+        return [_client_url_problem(facts, running)]
+    return [] if running.has_quorum else _check_proxy(facts, running)
+
+
+def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may_restart: bool) -> Problem:
+    """Return the problem of running members for which no check has found a cause.
+
+    Args:
+        has_quorum: Other members serve, so the problem is not that of the whole cluster.
+        may_restart: A restart has not just been tried, and no other host makes it dangerous.
+    """
+    host = members[0].name if has_quorum and len(members) == 1 else ""
+    where = "" if host else f" on {names_of(members)}"
+    summary = lines(
+        f"etcd is running{where} but does not serve, and the cause is unknown. The data is intact.",
+        _for_each(members, _describe_status),
+        f"These causes were ruled out: {', '.join(_list_ruled_out(members))}.",
+        _for_each(members, _describe_process),
+        _for_each(members, quote_errors),
+    )
+    remedy = lines(
+        "Look at the load on the hosts and their disks, at packet loss and the MTU between them, and at etcd's settings.",
+        _for_each(members, _advise_reading),
+    )
+    if may_restart and all(map(_is_restart_safe, members)):
+        remedy = lines(remedy, "A restart keeps the data and may help.", _for_each(members, _advise_restart))
+    return Problem("member-stopped" if has_quorum else "members-stopped", host, summary, remedy)
+
+
+def _for_each(members: Sequence[HostFacts], describe: Callable[[HostFacts], str]) -> str:
+    """Return each distinct description once. Its hosts are named, unless it applies to all."""
+    hosts_by_text: dict[str, list[HostFacts]] = defaultdict(list)
+    for facts in members:
+        hosts_by_text[describe(facts)].append(facts)
+    if len(hosts_by_text) == 1:
+        return next(iter(hosts_by_text))
+    return lines(*(f"{names_of(hosts)}: {text}" for text, hosts in hosts_by_text.items() if text))
+
+
+def _advise_reading(facts: HostFacts) -> str:
+    return lines(
+        "These commands show etcd's service log and how it is started:",
+        command(facts.advisor.log_command(facts)),
+        command(facts.advisor.definition_command(facts)),
+    )
+
+
+def _file_limit_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
+    """Return the problem without the present counts. They differ between hosts, and would keep it from being merged."""
+    clients = Counter(running.clients)
+    summary = f"etcd accepts no new client, because it has reached its limit on open files ({running.file_limit})."
+    if clients:
+        address, _ = clients.most_common(1)[0]
+        summary += (
+            f" That limit allows {max(0, running.file_limit - RESERVED_FILES)} connections at each client URL."
+            f" The client with the most connections is at {address}."
+        )
+    ports = " or ".join(f"dport = :{port}" for port in sorted(facts.conf.client_ports))
+    remedy = lines(
+        "Stop or correct the client that holds the connections. On the client's host, this shows its process:",
+        command(f"ss -tnp '( {ports} )'"),
+        f"If the connections are needed, raise the limit (LimitNOFILE or ulimit) in {definition_of(facts)}, "
+        "and restart one member at a time.",
+    )
+    return Problem("connection-limit", facts.name, summary, remedy)
+
+
+def _client_url_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
+    summary = lines(
+        *map(_describe_failed_url, running.failed_urls),
+        "The member works with its peers, and its data is intact.",
+        _describe_process(facts),
+        quote_errors(facts),
+    )
+    remedy = lines(
+        f"Check the firewall for that address and port, etcd's settings for TLS and for requests, and "
+        f"{facts.conf.locate('listen-client-urls')}. This shows the service log:",
+        command(facts.advisor.log_command(facts)),
+    )
+    return Problem("client-url-not-serving", facts.name, summary, remedy)
+
+
+def _describe_failed_url(failed: FailedUrl) -> str:
+    result = failed.outcome.value
+    if failed.outcome in (Outcome.ANSWERED, Outcome.CONNECTED):
+        result = "it accepts connections, but a read fails for an unknown cause"
+    elif failed.reason:
+        result += f" ({failed.reason})"
+    return f"etcd does not serve clients at {failed.url}: {result}."
+
+
+def _check_proxy(facts: HostFacts, running: RunningEtcd) -> list[Problem]:
+    """Return a problem if Go's rules send requests for a peer to a proxy. Requorum's own probes use none."""
+    environment = running.environment
+    exemptions = (environment.get("NO_PROXY") or environment.get("no_proxy", "")).split(",")
+    settings: dict[str, str] = {}
+    for link in facts.links:
+        variable = f"{urlsplit(link.url).scheme}_proxy"
+        if variable.upper() in environment:
+            variable = variable.upper()
+        if variable in environment and not _is_exempt(link.url, exemptions):
+            settings[host_of(link.url)] = f"{variable}={environment[variable]}"
+    if not settings:
+        return []
+    summary = lines(
+        "etcd is running but does not serve. Its data is intact.",
+        f"The likely cause is a proxy: its process has {' and '.join(sorted(set(settings.values())))}, "
+        f"and NO_PROXY does not exempt its peers at {', '.join(settings)}.",
+        quote_errors(facts),
+    )
+    remedy = lines(
+        "Remove the proxy from etcd's environment, or add the addresses of all members to NO_PROXY there.",
+        f"If {definition_of(facts)} does not set it, look at systemd's DefaultEnvironment and at the container engine.",
+        "Then restart one member at a time.",
+    )
+    return [Problem("peer-proxy", facts.name, summary, remedy)]
+
+
+def _is_exempt(url: str, exemptions: Sequence[str]) -> bool:
+    """Return whether an entry of NO_PROXY covers a URL. It can be a domain, an address, a network or `*`."""
+    host = host_of(url)
+    if host in THIS_MACHINE:
+        return True
+    for exemption in exemptions:
+        entry = exemption.strip().lower().removesuffix(f":{urlsplit(url).port}").strip("[]")
+        try:
+            is_covered = ipaddress.ip_address(host) in ipaddress.ip_network(entry, strict=False)
+        except ValueError:
+            is_covered = entry in ("*", host) or host.endswith(f".{entry.lstrip('*.')}")
+        if is_covered:
+            return True
+    return False
+
+
+def _describe_status(facts: HostFacts) -> str:
+    if shown := describe_quorum_of(facts):
+        return shown
+    status = facts.api.status
+    if status is None:
+        return "It does not report its status."
+    return "It has a leader, but a linearizable read failed." if status.leader else "It has no leader."
+
+
+def _list_ruled_out(members: Sequence[HostFacts]) -> list[str]:
+    """Return the causes that could be checked on all of these hosts."""
+    causes = ["a full disk", "a wrong owner of the data"]
+    if all(facts.certificates.files for facts in members):
+        causes.append("expired certificates")
+    if all(facts.running and facts.running.file_limit for facts in members):
+        causes += ["the limit on open files", "a proxy in etcd's environment"]
+    if {link.outcome for facts in members for link in facts.links} == {Outcome.ANSWERED}:
+        causes.append("a closed peer port")
+    return causes
+
+
+def _describe_process(facts: HostFacts) -> str:
+    """Return what is unusual about the process; empty if nothing is."""
+    sentences = []
+    if facts.running and facts.running.limits:
+        sentences.append(f"Its process has these limits: {', '.join(facts.running.limits)}.")
+    if facts.running and facts.running.environment:
+        variables = ", ".join(f"{name}={value}" for name, value in facts.running.environment.items())
+        sentences.append(f"Its environment has {variables}.")
+    if changed := _find_changed_settings(facts):
+        sentences.append(f"It was started with other values than its configuration has now for: {', '.join(changed)}.")
+    return " ".join(sentences)
+
+
+def quote_errors(facts: HostFacts) -> str:
+    """Return the last distinct errors of the running process; empty if it has logged none."""
+    if facts.activity is None or not facts.activity.errors:
+        return ""
+    return lines("Its last errors are:", *map(command, facts.activity.errors))
+
+
+def _find_changed_settings(facts: HostFacts) -> list[str]:
+    changed = set()
+    for process in facts.processes:
+        changed |= {name for name in HARMLESS_SETTINGS if process.setting(name) not in ("", facts.conf.get(name))}
+    return sorted(changed)
+
+
+def _is_restart_safe(facts: HostFacts) -> bool:
+    """Return whether etcd would come back as the same member, with the same data."""
+    if facts.forced or facts.unit.forced or facts.unit.forces or facts.unit.fenced or facts.unit.masked:
+        return False
+    if any(process.only_open or not process.uses_data_of(facts.conf) for process in facts.processes):
+        return False
+    if facts.data is None or facts.data.error or facts.data.crash or facts.move:
+        return False
+    advisor = facts.advisor
+    return not (down_reasons(facts) or advisor.restart_obstacles(facts) or advisor.stray_processes(facts))
+
+
+def _advise_restart(facts: HostFacts) -> str:
+    """Advise a restart that does not wait for a quorum, as `systemctl restart` alone would."""
+    advisor = facts.advisor
+    restart = advisor.apply_command(facts) if advisor.has_own_unit else advisor.restart_command(facts)
+    return lines("Restart one member at a time, and rerun after each:", command(restart))

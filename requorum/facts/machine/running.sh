@@ -1,0 +1,109 @@
+# shellcheck shell=bash
+# Ask a running etcd why it does not serve. It prints KEY=VALUE lines, which running.py parses.
+#
+# Arguments: PID [advertised=URL | listen=URL | metrics=URL]...
+# It needs `ctl` and `own_access` from facts/shell.py, and `ask` and `inside` from facts/network/peers.py.
+
+declare -a inside
+process=/proc/$1
+shift
+
+show_limits() {
+    local descriptors=("$process"/fd/*) controllers group file value
+    echo "open_files=${#descriptors[@]}"
+    awk '/^Max open files/ {print "file_limit=" $4}
+        /^Max (file size|data size|address space) +[0-9]/ {print "limit=" $2, $3, $4, $6}' "$process/limits"
+    while IFS=: read -r _ controllers group; do
+        for file in cpu.max cpu.cfs_quota_us memory.high memory.max memory.limit_in_bytes; do
+            read -r value < "/sys/fs/cgroup/$controllers$group/$file" || continue
+            # Without a limit, the value is "max", -1 or a number with 19 digits.
+            if [[ $value =~ ^[0-9]{1,18}( |$) ]]; then
+                echo "limit=$file $value"
+            fi
+        done
+    done < "$process/cgroup"
+}
+
+# Count the accepted connections by local address and port, and by remote address. Only those have an inode.
+show_connections() {
+    cat "$process/net/tcp" "$process/net/tcp6" | awk '
+        $4 == "0A" {listening[substr($2, length($2) - 3)]; next}
+        $10 + 0 > 0 {count[$2 " " substr($3, 1, length($3) - 5)]++}
+        END {for (ends in count) if (substr(ends, index(ends, ":") + 1, 4) in listening) print "connections=" count[ends], ends}'
+}
+
+# Print the variables that Go itself obeys. The user and password of a proxy do not leave the host.
+show_environment() {
+    tr '\0\n' '\n ' < "$process/environ" |
+        grep -aiE '^((https?|no)_proxy|GOMAXPROCS|GOMEMLIMIT|GOGC|GODEBUG)=.' |
+        sed -E 's,=([a-z0-9]+://)?.*@,=\1[redacted]@,; s/^/variable=/'
+}
+
+# Make a linearizable read at URL $2. Print who answers it, or how far a request gets.
+read_at() {
+    local kind=$1 etcd_client_urls=$2 url ca cert key response
+    if [ "$kind" = advertised ]; then
+        inside=()
+    elif [ ${#inside[@]} -gt 0 ]; then
+        # shellcheck disable=SC2317,SC2329  # `ctl` calls it.
+        with_names() { "${inside[@]}" "$@"; }
+    fi
+    case $kind=$etcd_client_urls in
+        listen=https://127.0.0.1:*)
+            # shellcheck disable=SC2034  # `ctl` then accepts a server certificate that lacks this address.
+            local etcd_auto_tls=yes
+            ;;
+    esac
+    own_access
+    response=$(PATIENCE=2s ctl get --consistency=l requorum/probe -w json)
+    if [[ $response =~ \"member_id\":([0-9]+) ]]; then
+        echo "serves=$url ${BASH_REMATCH[1]}"
+    elif [ "$kind" = advertised ]; then
+        echo "fails=$url $(limit=1 ask "$url" "$ca" "$cert" "$key")"
+    fi
+}
+
+# Print the response to a request for path $2 at URL $1.
+http_get() {
+    local address=${1#*://} url ca cert key
+    address=${address%%/*}
+    local host=${address%:*} port=${address##*:}
+    if [[ $1 == https:* ]]; then
+        own_access
+        timeout 2 "${inside[@]}" openssl s_client -quiet -connect "$address" ${cert:+-cert "$cert" -key "$key"}
+    else
+        # shellcheck disable=SC2016
+        timeout 2 "${inside[@]}" bash -c 'exec 3<> "/dev/tcp/$0/$1" && cat >&3 && cat <&3' "${host//[][]/}" "$port"
+    fi < <(printf 'GET %s HTTP/1.0\r\n\r\n' "$2")
+}
+
+# Print the commit index at metrics URL $1, or nothing if the member has no leader.
+commit_index() {
+    http_get "$1" /metrics | awk '
+        $1 == "etcd_server_has_leader" {has_leader = $2}
+        $1 == "etcd_server_proposals_committed_total" {committed = $2}
+        END {if (has_leader == 1) printf "%.0f", committed}'
+}
+
+# A member names its leader for a moment after quorum is lost, so it must also pass its health check or commit entries.
+check_metrics() {
+    local before
+    before=$(commit_index "$1")
+    [ -n "$before" ] || return
+    if http_get "$1" /health | grep -qE '"health": ?"?true' || [[ $(commit_index "$1") -gt $before ]]; then
+        echo "commits=$1"
+    fi
+}
+
+{
+    show_limits
+    show_connections
+    show_environment
+    for target; do
+        case $target in
+            metrics=*) check_metrics "${target#*=}" & ;;
+            *) read_at "${target%%=*}" "${target#*=}" & ;;
+        esac
+    done
+    wait
+} 2> /dev/null

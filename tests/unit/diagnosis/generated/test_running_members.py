@@ -1,0 +1,99 @@
+"""Members that run on intact data and do not serve are given up only by the operator's own choice."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.verdict.loss import Unread
+from tests.unit.builders import name
+from tests.unit.diagnosis.generated import test_properties
+from tests.unit.diagnosis.generated.adapter import recover
+from tests.unit.diagnosis.generated.fakes import name_of
+from tests.unit.diagnosis.generated.model import OBSTACLES, World
+from tests.unit.diagnosis.generated.test_outside_causes import SPREADS, commands, decode_outside_state
+from tests.unit.diagnosis.generated.test_properties import GIVES_UP, Violations, check, drawn
+
+NAMES = {"leak": "limit on open files (1024)", "firewall": "does not serve clients at", "mystery": "cause is unknown"}
+
+
+def flat(text: str) -> str:
+    return " ".join(text.split())
+
+
+def following_the_advice_keeps_an_intact_majority(world: World) -> Violations:
+    """Another history may be the one to keep, and under the CORRUPT alarm no data counts as intact."""
+    intact = {name_of(host) for host in world.reached if host.kind in ("current", "lagging")}
+    if len(intact) <= len(world.hosts) // 2 or "CORRUPT" in world.options:
+        return
+    for outcome in commands(world):
+        if outcome.acts and outcome.survivor in intact and (outcome.forces or intact & set(outcome.others)):
+            yield outcome, "intact members are given up"
+
+
+def check_properties(state: str) -> None:
+    check(following_the_advice_keeps_an_intact_majority, state)
+    check(test_properties.advice_that_gives_up_data_has_true_evidence, state)
+    check(test_properties.messages_are_complete_and_said_once, state)
+
+
+@drawn
+@given(state=st.binary(min_size=26, max_size=26).map(partial(decode_outside_state, causes=OBSTACLES)))
+def test_drawn_states(state):
+    check_properties(state)
+
+
+@pytest.mark.parametrize("spread", SPREADS)
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_the_refusal_names_the_cause_and_no_flag(obstacle, spread):
+    state = spread.format(obstacle)
+    check_properties(state)
+    outcome = recover(state)
+    assert NAMES[obstacle] in flat(outcome.output)
+    assert not GIVES_UP.search(outcome.output)
+    has_quorum = any(host.leader for host in World(state).hosts)
+    assert outcome.verdict == ("degraded" if has_quorum else "restartable")
+
+
+def test_an_unknown_cause_has_what_was_ruled_out_and_a_restart():
+    output = flat(recover("current:mystery " * 3).output)
+    for expected in ("The data is intact", "the limit on open files", "journalctl -u etcd", "restart --no-block etcd"):
+        assert expected in output
+
+
+def test_the_choice_of_a_history_is_no_way_to_force_an_intact_majority():
+    state = "current:mystery current:mystery restored-alone+writes:stopped"
+    assert recover(state.replace(":mystery", ":stopped")).asked.survivor
+    check_properties(state)
+    output = flat(recover(state).output)
+    assert "Resolve members-stopped first" in output
+    assert "systemctl restart" not in output
+
+
+@pytest.mark.parametrize(("obstacle", "verdict"), [("leak", "degraded"), ("mystery", "restartable")])
+def test_the_operator_can_force_an_intact_majority(obstacle, verdict):
+    outcome = recover(f"current:{obstacle} " * 3, Decisions(survivor=name(0)))
+    assert (outcome.forces, outcome.verdict) == (True, verdict)
+    for expected in (f"(verdict: {verdict})", "is your choice", "may not remove the cause"):
+        assert expected in flat(outcome.confirmation)
+
+
+def test_a_force_that_is_needed_is_not_called_a_choice():
+    outcome = recover("current empty empty", Decisions(survivor=name(0)))
+    assert (outcome.forces, outcome.verdict, outcome.confirmation) == (True, "lost", "")
+
+
+@pytest.mark.parametrize(
+    ("state", "unread"),
+    [
+        ("current damaged damaged", Unread.ALL_READ),
+        ("current crashing crashing", Unread.ALL_READ),
+        ("current damaged empty", Unread.UNKNOWN),
+    ],
+)
+def test_the_loss_is_unknown_only_if_a_wal_was_not_read(state, unread):
+    assert unread.value in "\n".join(recover(state).messages)
