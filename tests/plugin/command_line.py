@@ -30,18 +30,7 @@ TRACES = ("Traceback", "INTERNALERROR", ' File "', "Error:")
 """Signs of a traceback, which an operator must never see. pytest's own `ERROR:` is in capitals."""
 
 _SERVER = multiprocessing.get_context("forkserver")
-# Not xdist: it gives its workers the import path from the time of its own import.
-_SERVER.set_forkserver_preload(
-    [
-        "pytest",
-        "requorum.api",
-        "requorum.plugin.hooks",
-        "requorum.plugin.activation",
-        "requorum.plugin.fixtures",
-        "requorum.audit.report.render",
-        "allure_pytest.plugin",
-    ]
-)
+_SERVER.set_forkserver_preload(["tests.plugin.preloaded"])
 _QUIET = ("-W", "ignore:Module already imported:pytest.PytestAssertRewriteWarning")
 """Hides the warning about modules that the server has already imported."""
 

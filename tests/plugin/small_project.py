@@ -40,18 +40,21 @@ from types import SimpleNamespace as Fake
 import pytest
 import testinfra.host
 
-from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.diagnosis.verdict.loss import Loss
-from requorum.changes.executor import Model
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.remote import testinfra_host
-from requorum.engine.run import Run
-from requorum.engine.survey.surveyor import PendingRead
-from requorum.plugin import controller, options, untested_version
-from requorum.problems import Problem
-from requorum.procedures import inspection
-from requorum.plugin.state import run_of
-from requorum.diagnosis.rollback import RollbackPlan
+from requorum.imports import quick_imports
+
+with quick_imports():
+    from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+    from requorum.diagnosis.verdict.loss import Loss
+    from requorum.changes.executor import Model
+    from requorum.engine.fixtures.cluster import Cluster
+    from requorum.remote import testinfra_host
+    from requorum.engine.run import Run
+    from requorum.engine.survey.surveyor import PendingRead
+    from requorum.plugin import controller, options, untested_version
+    from requorum.problems import Problem
+    from requorum.procedures import inspection
+    from requorum.plugin.state import run_of
+    from requorum.diagnosis.rollback import RollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"

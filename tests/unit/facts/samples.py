@@ -6,7 +6,7 @@ import base64
 import json
 import lzma
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,15 @@ SEGMENTS = RECORDED / "3.4.23-segments"
 
 
 def unpack(path: Path) -> bytes:
-    return lzma.decompress(path.read_bytes())
+    content, size = _unpack_without_padding(path)
+    return content.ljust(size, b"\0")
+
+
+@cache
+def _unpack_without_padding(path: Path) -> tuple[bytes, int]:
+    """A WAL segment takes long to unpack. It has 64 MB, but nearly all of that is zeros, which need not be kept."""
+    content = lzma.decompress(path.read_bytes())
+    return content.rstrip(b"\0"), len(content)
 
 
 def segments(folder: Path) -> list[tuple[str, bytes]]:
