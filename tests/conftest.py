@@ -8,6 +8,9 @@ import uuid
 
 import pytest
 
+from requorum.imports import quick_imports
+from tests import tiers
+
 # No run that a test starts may sign with the developer's own key or agent.
 os.environ["REQUORUM_SIGNING_KEY"] = "off"
 # Nor may it spend seconds on allure.html just because Allure is installed.
@@ -19,6 +22,22 @@ os.environ.pop("PYTHONUNBUFFERED", None)
 # inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """The collected tests live until the session ends, so the garbage collector need never visit them."""
+    with quick_imports():
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items):
+    """Mark the tests before `-m` selects from them, and sort those that are left."""
+    tiers.mark_tiers(items)
+    result = yield
+    tiers.put_long_files_first(items)
+    return result
 
 
 @pytest.fixture(scope="module")

@@ -71,6 +71,7 @@ def test_the_wheel_has_the_runbook_and_registers_no_pytest_plugin(wheel: Path) -
             assert sources
             for path in sources:
                 assert archive.read(f"requorum/_bundle/{path.relative_to(PROJECT)}") == path.read_bytes()
+    assert "requorum/py.typed" in names
     assert entry_points.split() == ["[console_scripts]", "requorum", "=", "requorum.cli:main"]
     assert {name.partition("/")[0] for name in names if ".dist-info/" not in name} == {"requorum"}
     assert [name for name in names if name.endswith(".pyc")] == []

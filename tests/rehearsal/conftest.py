@@ -36,10 +36,6 @@ _shape = pytest.StashKey[Spec]()
 """The specification of the last lab that a test requested."""
 
 
-LONGEST = ("test_kill_matrix.py", "test_recovery.py", "test_runtimes.py", "test_compatibility.py", "test_layouts.py")
-"""These files run first. A file's tests share one worker, so a long file that starts late leaves the others idle."""
-
-
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark the rehearsals before `-m` is applied. A test that docs/design/hazards.md links to is also a `hazard`."""
@@ -51,7 +47,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         item.add_marker(pytest.mark.rehearsal)
         if isinstance(item, pytest.Function) and f'/{item.path.name} "{item.originalname}")' in rows:
             item.add_marker(pytest.mark.hazard)
-    items.sort(key=lambda item: item.path.name not in LONGEST)
 
 
 @pytest.hookimpl(tryfirst=True)

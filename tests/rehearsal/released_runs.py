@@ -85,10 +85,16 @@ def python_in(checkout: Path, *arguments: str | Path) -> str:
     return done.stdout
 
 
-def sampled(*in_ci: str, since: str = FIRST) -> pytest.MarkDecorator:
-    """Set `commit` to each release from `since` on. CI runs only those that are named."""
-    commits = RELEASES[RELEASES.index(since) :]
-    marked = [pytest.param(commit, marks=() if commit in in_ci else pytest.mark.full) for commit in commits]
+def sampled(*rotating: str, always: str = "", since: str = FIRST) -> pytest.MarkDecorator:
+    """Set `commit` to each release from `since` on. CI runs only those that are named, in a rotating group or `always`."""
+    marked = []
+    for commit in RELEASES[RELEASES.index(since) :]:
+        if commit == always:
+            marked.append(pytest.param(commit, marks=pytest.mark.always))
+        elif commit in rotating:
+            marked.append(pytest.param(commit))
+        else:
+            marked.append(pytest.param(commit, marks=pytest.mark.full))
     return pytest.mark.parametrize("commit", marked)
 
 

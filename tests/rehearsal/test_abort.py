@@ -69,7 +69,7 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
         pytest.param(STAGE_3, False, marks=full, id="stage 3"),
         pytest.param(STOPPED, True, marks=full, id="survivor stopped, other control node"),
         pytest.param(
-            BEFORE_FORCED_START, True, marks=pytest.mark.quick, id="before the forced start, other control node"
+            BEFORE_FORCED_START, True, marks=pytest.mark.always, id="before the forced start, other control node"
         ),
     ],
 )

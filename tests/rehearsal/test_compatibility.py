@@ -85,7 +85,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, FIFTH)
+@sampled(FIRST, always=FIFTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json

@@ -134,7 +134,7 @@ def processes(lab: Lab, hosts: list[str]) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("topology", "release", "role"),
     [
-        pytest.param("external", "bookworm", "follower", marks=pytest.mark.quick),
+        ("external", "bookworm", "follower"),
         pytest.param("external", "bookworm", "leader", marks=pytest.mark.full),
         pytest.param("external", "bullseye", "leader", marks=pytest.mark.full),
         pytest.param("external", "trixie", "leader", marks=pytest.mark.full),

@@ -63,6 +63,7 @@ def boot_emptied(lab: Lab) -> None:
     without_leader(lab, [lab.host(SURVIVOR)])
 
 
+@pytest.mark.always
 def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
     watch = KubectlWatch(lab, SURVIVOR)
     with ApiLoad(lab) as writes:

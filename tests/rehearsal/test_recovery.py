@@ -71,7 +71,7 @@ def within(limit: int, done: Done) -> Done:
     return done
 
 
-@pytest.mark.quick
+@pytest.mark.pythons
 def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
     """The operator has no checkout: only the wheel, in a new virtual environment, and an empty directory."""
     venv = installs.with_dependencies(tmp_path / "venv", installs.build_wheel(tmp_path))
@@ -92,7 +92,7 @@ def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
     keep(lab3, "recovered", writes)
 
 
-@pytest.mark.full
+@pytest.mark.quick
 def test_the_survivor_was_rebooted_and_serves_no_clients(lab3: Lab) -> None:
     writes = broken(lab3, lost_hosts(lab3), "destroyed", reboot_survivor=True)
     assert_recovered(lab3, run(lab3), writes)

@@ -61,7 +61,7 @@ STAGES = (
 """One command of each stage of a restore, in order. The point of no return is `CommitRestore`."""
 
 
-@pytest.mark.quick
+@pytest.mark.always
 def test_backup_total_loss_and_restore(lab3: Lab, tmp_path: Path) -> None:
     """The backup disturbs no member, the corrupt data is kept, and a repeated command changes nothing."""
     original, before = fill(lab3), lab3.checksums()

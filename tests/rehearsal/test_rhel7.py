@@ -20,6 +20,7 @@ def lab(labs: Labs) -> Lab:
     return labs(rhel7=True, etcd="3.2")
 
 
+@pytest.mark.always
 def test_init_check_and_a_recovery(lab: Lab, tmp_path: Path) -> None:
     """One lost host is emptied. The other is newly installed, so the old OpenSSL has to issue its certificates."""
     versions = "systemctl --version; journalctl --version; openssl version; sed --version; etcd --version; sync / 2>&1"

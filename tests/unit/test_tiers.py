@@ -1,0 +1,138 @@
+"""The commands in tox.ini select every test that CI should run, and none of them twice."""
+
+from __future__ import annotations
+
+import configparser
+import json
+import re
+import shlex
+import subprocess
+import sys
+from collections import Counter
+from dataclasses import dataclass
+
+import pytest
+from _pytest.mark.expression import Expression
+
+from tests import tiers
+from tests.releases import PROJECT, RELEASES
+
+COLLECT = """
+import json, pathlib, sys, pytest
+
+class Recorder:
+    def pytest_collection_finish(self, session):
+        tests = {}
+        for test in session.items:
+            tests[test.nodeid] = {marker.name: marker.kwargs.get("group") for marker in test.iter_markers()}
+        pathlib.Path(sys.argv[1]).write_text(json.dumps(tests))
+
+sys.exit(pytest.main(["tests", "--collect-only", "--strict-markers", "-qq"], plugins=[Recorder()]))
+"""
+
+ALWAYS_REHEARSED = {
+    "a forced start": "test_recovery.py::test_the_survivor_was_rebooted",
+    "the installed command": "test_recovery.py::test_two_of_three_lose_power_and_data",
+    "a resume": "test_kill_matrix.py::test_rerun_recovers_after_a_fault",
+    "an abort": "test_abort.py::test_abort_restores_the_original_state",
+    "a restore": "test_restore.py::test_backup_total_loss_and_restore",
+    "RHEL 7": "test_rhel7.py::test_init_check_and_a_recovery",
+    "kubeadm": "test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
+    "the newest release": f"test_compatibility.py::test_a_recovery_that_the_release_began_is_resumed[{RELEASES[-1]}]",
+}
+
+
+@dataclass(frozen=True)
+class Collected:
+    name: str
+    markers: dict[str, int | None]
+    """The name of each marker, and its argument `group`."""
+
+    def has_marker(self, marker: str, group: int | None = None) -> bool:
+        return marker in self.markers and group in (None, self.markers[marker])
+
+
+@pytest.fixture(scope="module")
+def tests(tmp_path_factory: pytest.TempPathFactory) -> list[Collected]:
+    path = tmp_path_factory.mktemp("tiers") / "tests.json"
+    command = [sys.executable, "-c", COLLECT, path]
+    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return [Collected(name, markers) for name, markers in json.loads(path.read_text()).items()]
+
+
+def read_setting(section: str, key: str) -> str:
+    """Return a setting of tox.ini, with the settings that it refers to filled in."""
+    config = configparser.ConfigParser(interpolation=None)
+    config.read(PROJECT / "tox.ini", encoding="utf-8")
+    text = config[section][key].replace("\\\n", "")
+    return re.sub(r"\{\[(.+?)\](\w+)\}", lambda reference: read_setting(*reference.groups()), text)
+
+
+def select(tests: list[Collected], environment: str, group: int = 1) -> list[str]:
+    """Return the tests that the commands of a tox environment run."""
+    commands = read_setting(f"testenv:{environment}", "commands").replace("{env:REQUORUM_GROUP:1}", str(group))
+    selected = []
+    for arguments in re.findall(r"python -m pytest (.+)", commands):
+        words = shlex.split(arguments)
+        paths = tuple(word for word in words if word.startswith("tests"))
+        ignored = tuple(re.findall(r"--ignore=(\S+)", arguments))
+        expression = Expression.compile(words[words.index("-m") + 1])
+        for test in tests:
+            is_collected = test.name.startswith(paths) and not test.name.startswith(ignored)
+            if is_collected and expression.evaluate(test.has_marker):
+                selected.append(test.name)
+    return selected
+
+
+@pytest.fixture(scope="module")
+def runs(tests: list[Collected]) -> list[list[str]]:
+    """The tests of a CI run, for each group."""
+    first_steps = select(tests, "quick") + select(tests, "py{310,315}")
+    return [first_steps + select(tests, "ci", group) for group in tiers.GROUPS]
+
+
+def test_every_test_is_in_one_tier(tests: list[Collected]) -> None:
+    assert [test for test in tests if len(test.markers.keys() & set(tiers.TIERS)) != 1] == []
+
+
+def test_no_run_has_a_test_twice(runs: list[list[str]]) -> None:
+    for run in runs:
+        assert [name for name, count in Counter(run).items() if count > 1] == []
+
+
+def test_only_tests_marked_full_are_in_no_run(tests: list[Collected], runs: list[list[str]]) -> None:
+    assert set().union(*runs) == {test.name for test in tests if not test.has_marker("full")}
+
+
+def test_every_run_has_every_unit_and_plugin_test(tests: list[Collected], runs: list[list[str]]) -> None:
+    expected = {test.name for test in tests if test.name.startswith(("tests/unit/", "tests/plugin/"))}
+    for run in runs:
+        assert expected - set(run) == set()
+
+
+def test_every_run_has_the_main_rehearsals(runs: list[list[str]]) -> None:
+    for run in runs:
+        for subject, rehearsal in ALWAYS_REHEARSED.items():
+            assert any(name.startswith(f"tests/rehearsal/{rehearsal}") for name in run), subject
+
+
+def test_one_command_runs_all_groups(tests: list[Collected], runs: list[list[str]]) -> None:
+    in_every_run = set(runs[0]).intersection(*runs)
+    assert set(select(tests, "rotating")) == set().union(*runs) - in_every_run
+
+
+def test_plain_tox_has_one_recovery_and_no_browser(tests: list[Collected]) -> None:
+    quick = select(tests, "quick")
+    assert len([name for name in quick if not name.startswith("tests/unit/")]) == 1
+    for file in {name.partition("::")[0] for name in quick}:
+        assert "playwright" not in (PROJECT / file).read_text(encoding="utf-8"), file
+
+
+def test_ci_chooses_from_all_groups() -> None:
+    assert f"\nGROUP_COUNT={len(tiers.GROUPS)}\n" in (PROJECT / ".ci/run").read_text(encoding="utf-8")
+
+
+def test_the_listed_files_exist() -> None:
+    for pattern in (*tiers.STARTS_PROGRAMS, *tiers.DEPENDS_ON_PYTHON, *tiers.SECONDS_PER_TEST):
+        assert list(PROJECT.glob(pattern)), pattern
