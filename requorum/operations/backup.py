@@ -20,7 +20,8 @@ from requorum.changes.backup import (
 from requorum.changes.fetch import FetchTree
 from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.settings import ReloadSettings
-from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes
+from requorum.diagnosis.preflight.capacity import database_bytes
+from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.facts.host import HostFacts

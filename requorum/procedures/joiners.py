@@ -15,7 +15,6 @@ from requorum.diagnosis.preflight.start_failures import check_not_masked, port_c
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.run import Run
-from requorum.facts.machine.disk import MIN_FREE_BYTES
 from requorum.problems import Problem
 from requorum.procedures.registry import Authority, uncorrected
 
@@ -56,7 +55,7 @@ def _find_obstacles(run: Run, name: str) -> Iterator[Problem]:
 def _is_worthwhile(run: Run, without: Diagnosis, unfit: set[str]) -> bool:
     """Return whether the run can fence these hosts, and does more than take them out of a cluster that serves."""
     hosts = [run.reached[name] for name in unfit]  # systemd does not load the fence of a masked unit.
-    if any(check_not_masked(f) or f.machine.backup_free < MIN_FREE_BYTES for f in hosts):
+    if any(check_not_masked(f) or f.machine.backup_room.is_full for f in hosts):
         return False
     repaired = {name for work in without.repairs for name in work.hosts} - unfit
     has_work = bool(without.to_start or without.joiners or without.unfenced or repaired or run.own_markers)

@@ -69,7 +69,7 @@ def test_disks_with_free_space_are_not_mentioned(run: Run, monkeypatch: pytest.M
 
 def test_the_disk_of_the_reports_is_checked_too(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(full_disks, "_paths", lambda run: {})
-    monkeypatch.setattr(disk, "is_full", lambda *numbers: True)
+    monkeypatch.setattr(disk, "measure_locally", lambda directory: disk.Room(0))
     assert full_disks.find(run, "a", "x").found == f"The disk for {run.folder} on {CONTROL_NODE_LABEL} is full."
 
 

@@ -283,8 +283,8 @@ def test_missing_yaml_configuration_is_refused(lost: Lab, host: str, text: str) 
 
 def test_full_backup_directory_is_refused(lost: Lab) -> None:
     lost.run("etcd-0", "mount -t tmpfs -o size=1m tmpfs /backup")
-    done = refused(lost, "lost", ["etcd-0.example.com", "The backup directory has 1048576 bytes free"])
-    assert re.search(r"bytes free\. A backup [^.]*\bneeds? [^.]*\d+ bytes", done.flat), done.output
+    done = refused(lost, "lost", ["etcd-0.example.com", "The backup directory has 1.0 MB free"])
+    assert re.search(r"free, and needs \d+ MB for a backup", done.flat), done.output
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,7 @@ def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
     firewall(lab3, "etcd-1", NEW_CONNECTIONS)
     says = [
         "[backup-no-space] etcd-0.example.com",
-        "Free space there, or set another `backup.directory`",
+        "You can instead set `backup.directory`",
         "[sandbox-tools-missing] etcd-1.example.com",
         "[certificate-unreadable] etcd-2.example.com",
         "[peer-port-blocked]",

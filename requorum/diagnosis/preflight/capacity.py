@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from requorum.diagnosis.preflight.requirements import Use, check_space
+from requorum.diagnosis.preflight.space import SEGMENT, Use, check_space
 from requorum.diagnosis.wording import etcdctl, lines
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
@@ -21,7 +21,6 @@ NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
 QUOTA = "quota-backend-bytes"
 HEADROOM = 64 << 20
 """The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
-SEGMENT = 64 << 20
 _NEW_WAL = Use("wal", 2 * SEGMENT, "a new WAL")
 """A running etcd has preallocated the next segment too."""
 LARGE_BYTES = 100_000_000

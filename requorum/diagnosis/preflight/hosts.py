@@ -13,6 +13,7 @@ from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wa
 from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.diagnosis.preflight.clocks import clock_advice
 from requorum.diagnosis.preflight.requirements import check_etcdutl, check_programs, check_sandbox, check_user_access
+from requorum.diagnosis.preflight.space import Place, check_room, check_space, working_space
 from requorum.diagnosis.preflight.start_failures import (
     check_not_masked,
     check_ownership,
@@ -281,30 +282,25 @@ def _check_access(facts: HostFacts) -> list[Problem]:
 
 def check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Problem]:
     """Return what prevents a backup, and the sandbox etcd that v2 data or uncommitted WAL entries require."""
-    machine, problems = facts.machine, []
+    machine = facts.machine
+    problems = []
     needed = 2 * machine.data_used
-    purpose = f"A backup needs twice the size of the data: {needed} bytes."
+    purpose = "a backup (twice the size of the data)"
     if has_bump_copy(facts):  # Both copies exist. Snapshots remain: one at the end, and one first if etcd serves.
         needed = database_bytes(facts) * (2 if facts.api.is_healthy else 1)
-        purpose = f"The remaining snapshots need {needed} bytes."
-    elif machine.data_free < needed:
-        summary = f"The data directory has {machine.data_free} bytes free. {purpose}"
-        problems.append(
-            Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
-        )
+        purpose = "the remaining snapshots"
+    else:
+        problems += check_space(facts, [working_space(facts)])
     if facts.has_data and facts.enables_v2:
         needed += machine.data_used + SANDBOX_BYTES
-        purpose = f"A backup, a backup of the v2 data, and a sandbox etcd to read them need {needed} bytes."
+        purpose = "a backup, a backup of the v2 data, and a sandbox etcd to read them"
         problems += check_sandbox(facts, "reads the backup of the v2 data")
     elif may_have_tail or (facts.data is not None and facts.data.has_tail):
         needed += SANDBOX_BYTES
-        purpose = f"A backup and a sandbox etcd that runs on a second copy need {needed} bytes."
+        purpose = "a backup and a sandbox etcd that runs on a second copy"
         problems += check_sandbox(facts, "verifies the uncommitted WAL entries")
-    if machine.backup_free < needed:
-        summary = f"The backup directory has {machine.backup_free} bytes free. {purpose}"
-        remedy = "Free space there, or set another `backup.directory` in the inventory."
-        problems.append(Problem("backup-no-space", facts.name, summary, remedy))
-    return problems
+    place = Place(facts.name, "The backup directory", machine.backup_room)
+    return problems + check_room("backup-no-space", place, needed, purpose)
 
 
 def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], backup: PurePosixPath) -> list[Problem]:

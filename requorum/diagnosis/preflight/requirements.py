@@ -1,4 +1,4 @@
-"""Check before the first change that a host has the programs, permissions and space that the later steps need.
+"""Check before the first change that a host has the programs and permissions that the later steps need.
 
 Nothing that could have been known may fail after the point of no return. What a step repairs is not a problem here.
 """
@@ -8,7 +8,6 @@ from __future__ import annotations
 import shlex
 import stat
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from requorum.etcd.versions import capabilities, release_of
 from requorum.facts.host import HostFacts
@@ -18,8 +17,6 @@ from requorum.problems import Problem
 _SANDBOX = ("unshare", "setpriv", "mount", "ip")
 _FETCH = ("tar", "gzip")
 _ALWAYS = tuple(program for program in PACKAGE_OF if program not in (*_SANDBOX, *_FETCH, "openssl"))
-_MIN_INODES = 32
-"""Enough for a member's files, and for the directories that receive its old data."""
 
 
 def check_programs(facts: HostFacts, *, fetches: bool) -> list[Problem]:
@@ -102,39 +99,6 @@ def _access_problem(facts: HostFacts, denied: Denied) -> Problem:
         )
         remedy = f"Let {user} write to it, or set {conf.locate('wal-dir')} to a subdirectory of a new directory."
     return Problem("data-permissions", facts.name, summary, remedy)
-
-
-@dataclass(frozen=True, slots=True)
-class Use:
-    """Space that a step will take and keep. A negative size is space that it frees first."""
-
-    place: str
-    """`data`, `wal` or `backup`."""
-    size: int
-    what: str
-
-
-def check_space(facts: HostFacts, uses: Iterable[Use]) -> list[Problem]:
-    """Return which of etcd's file systems cannot hold these uses. Uses that share a file system are added up."""
-    found, problems = facts.machine.provisions, []
-    data, wal = found.disk("data"), found.disk("wal")
-    devices = {disk.place: disk.device for disk in found.disks}
-    devices.setdefault("wal", devices.setdefault("data", -1))
-    places = [(f"data directory {facts.conf.data_dir}", devices["data"], facts.machine.data_free, data)]
-    if wal is not None and wal.device != devices["data"]:
-        places.append((f"WAL directory {facts.conf.wal_dir}", wal.device, wal.free, wal))
-    wanted = [use for use in uses if use.size]
-    for name, device, free, disk in places:
-        here = [use for use in wanted if devices.get(use.place) == device]
-        if free < (needed := sum(use.size for use in here)):
-            purposes = " and ".join(use.what for use in here if use.size > 0)
-            summary = f"The {name} has {free} bytes free. It needs {needed} for {purposes}."
-        elif disk is not None and disk.free_inodes is not None and disk.free_inodes < _MIN_INODES:
-            summary = f"The {name} has {disk.free_inodes} free inodes, so etcd cannot create its files."
-        else:
-            continue
-        problems.append(Problem("data-no-space", facts.name, summary, "Free space on that file system, or enlarge it."))
-    return problems
 
 
 def restore_tool_version(facts: HostFacts) -> str:

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.diagnosis.preflight.capacity import has_alarm
 from requorum.diagnosis.preflight.clocks import check_clock
+from requorum.diagnosis.preflight.space import check_not_full
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import release_of, shown
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import MIN_FREE_BYTES
 from requorum.facts.network.addresses import listens_at
 from requorum.facts.pki.certificates import NOT_YET_VALID, is_address
 from requorum.facts.state.api import Member
@@ -132,13 +132,9 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
     if not machine.etcd_version and not facts.version_unknown:
         summary = "etcd is not installed, or `etcd --version` fails."
         problems.append(Problem("etcd-missing", facts.name, summary, "Reinstall the version that this host had."))
-    if machine.data_free < MIN_FREE_BYTES:
-        summary = f"The file system of {facts.conf.data_dir} has {machine.data_free} bytes free."
-        problems.append(
-            Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
-        )
     return [
         *problems,
+        *check_not_full(facts),
         *check_not_older_than_data(facts),
         *check_ownership(facts),
         *facts.advisor.config_problems(facts),

@@ -5,7 +5,6 @@ Nothing depends on this attempt. The step that saves the snapshot finds it compl
 
 from __future__ import annotations
 
-import shutil
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
@@ -21,6 +20,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.backups.fetch import fetch_later
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import Room, measure_locally
 from requorum.operations.backup import save_snapshot, snapshot_copy
 
 SMALLEST_BYTES = 32 << 20
@@ -60,7 +60,7 @@ class EarlySnapshot:
         if cluster.diagnosis.verdict is not Verdict.LOST or cluster.run.mode != "recovery":
             return
         run, survivor = cluster.run, cluster.survivor.surveyed
-        if not cluster.is_compared_next(joiner) or not is_worthwhile(survivor, shutil.disk_usage(run.folder).free):
+        if not cluster.is_compared_next(joiner) or not is_worthwhile(survivor, measure_locally(run.folder)):
             return
         [save] = save_snapshot(survivor, cluster.backup.on_host, "after")
         planned = next(entry.record for entry in run.journal.entries() if isinstance(entry.record, Planned))
@@ -82,11 +82,12 @@ class EarlySnapshot:
                 fetch_later(executor, run, change.host, [copy])
 
 
-def is_worthwhile(survivor: HostFacts, free_on_control_node: int) -> bool:
+def is_worthwhile(survivor: HostFacts, control_node: Room) -> bool:
     """Return whether the database is large, and an early snapshot cannot take the space that a rerun needs."""
-    size, machine = database_bytes(survivor), survivor.machine
-    free = min(machine.backup_free, free_on_control_node)
-    return size >= SMALLEST_BYTES and free >= machine.data_used + _COPIES * size
+    size = database_bytes(survivor)
+    needed = survivor.machine.data_used + _COPIES * size
+    has_space = survivor.machine.backup_room.has_space_for(needed) and control_node.has_space_for(needed)
+    return size >= SMALLEST_BYTES and has_space
 
 
 def is_order_free(steps: Sequence[str], current: str) -> bool:

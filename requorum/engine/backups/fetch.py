@@ -9,7 +9,6 @@ from __future__ import annotations
 import fcntl
 import os
 import re
-import shutil
 import tempfile
 import threading
 from collections.abc import Callable, Iterator
@@ -21,17 +20,18 @@ from typing import cast
 
 from requorum.audit.journal.file import Journal, JournalError, Tail
 from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
-from requorum.audit.text import size
 from requorum.backups.format import SavedFile
 from requorum.changes.archive import find_fault
 from requorum.changes.base import ChangeFailedError, Shell
 from requorum.changes.executor import Executor
 from requorum.changes.fetch import Downloads, FetchCancelledError, FetchTree
 from requorum.diagnosis.preflight.capacity import database_bytes
+from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import measure_locally
 from requorum.operations.backup import BackupPaths, Copy, data_copies
 from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem
@@ -256,16 +256,13 @@ def check_fetch_space(run: Run) -> list[Problem]:
         newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out
         needed += sum(one.size for one in copies) + newest_segment
     own = _local_backup_bytes(run)
-    if (free := shutil.disk_usage(run.folder).free) >= needed + own:
-        return []
-    summary = f"{run.folder.parent} on the control node has {size(free)} free. The fetched backups need {size(needed)}."
-    if own:
-        summary += f" This host's own backup needs another {size(own)} on the same file system."
-    remedy = (
-        "Free space there, or choose another directory with `--reports DIR`.\n"
+    purpose = "the fetched backups and this host's own backup" if own else "the fetched backups"
+    advice = (
+        "You can instead choose another directory with `--reports DIR`.\n"
         "To keep the backups only on the hosts, set `backup.fetch: false`."
     )
-    return [Problem("backup-no-space", "", summary, remedy)]
+    place = Place("", f"{run.folder.parent} on the control node", measure_locally(run.folder), advice)
+    return check_room("backup-no-space", place, needed + own, purpose)
 
 
 def temporary_space_notes(run: Run) -> list[str]:
@@ -274,12 +271,13 @@ def temporary_space_notes(run: Run) -> list[str]:
     if survivor is None or run.current_diagnosis.verdict is not Verdict.LOST:
         return []
     with suppress(OSError):
-        directory, needed = tempfile.gettempdir(), database_bytes(survivor)
-        if (free := shutil.disk_usage(directory).free) < needed:
-            return [
-                f"{directory} on the control node has {size(free)} free, and the database has {size(needed)}. "
-                "If a check has to fetch the database, the run stops there. To prevent that, set TMPDIR to a larger disk."
-            ]
+        directory = tempfile.gettempdir()
+        place = Place("", f"{directory} on the control node", measure_locally(directory))
+        return [
+            f"{problem.summary} If a check has to fetch the database, the run stops there. "
+            "To prevent that, set TMPDIR to a larger disk."
+            for problem in check_room("backup-no-space", place, database_bytes(survivor), "the database")
+        ]
     return []
 
 

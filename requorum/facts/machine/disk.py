@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import shlex
+import shutil
 from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
 
 MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
+MIN_FREE_INODES = 32
+"""Enough for a member's files, and for the directories that receive its old data."""
 FULL_DISK_ERRORS = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
 
 MEASURE = r"""
@@ -16,13 +22,52 @@ measure() {  # The device and the mount point may contain spaces, so the columns
   while [ ! -d "$at" ]; do at=$(dirname "$at") missing=$((missing + 1)); done
   report=$(df -Pk "$at") && [[ $report =~ $sizes ]] || return 1
   total=$((BASH_REMATCH[1] * 1024)) free=$((BASH_REMATCH[2] * 1024))
+  inodes=$(stat -f -c '%c %d' "$at") || return 1
   memory=$(($(awk '$1 == "MemAvailable:" {kib = $2} END {print kib == "" ? -1 : kib}' /proc/meminfo) * 1024))
 }
 """
 """Shell: `measure DIRECTORY` sets the bytes `total` and `free` of its disk, and the available `memory` (negative if unknown).
 
+It sets `inodes` to two numbers: the total and the free ones.
 It sets `missing` to the number of last directories of the path that do not exist, and measures their parent instead.
 """
+
+
+@dataclass(frozen=True, slots=True)
+class Room:
+    """What is left on a file system. Sizes are in bytes."""
+
+    free: int
+    free_inodes: int | None = None
+    """None if they are unknown, or if the file system allocates them on demand."""
+    used: int | None = None
+    """None if it is unknown."""
+
+    @classmethod
+    def from_counts(cls, free: int, inodes: int, free_inodes: int, used: int | None = None) -> Room:
+        """Return the room that `statfs` reports. A file system that allocates inodes on demand has a total of 0."""
+        return cls(free, free_inodes if inodes > 0 else None, used)
+
+    def missing_bytes(self, needed: int) -> int:
+        return max(0, needed - self.free)
+
+    @property
+    def is_out_of_inodes(self) -> bool:
+        return self.free_inodes is not None and self.free_inodes < MIN_FREE_INODES
+
+    def has_space_for(self, needed: int) -> bool:
+        """Return whether new files of this total size can be written."""
+        return not self.missing_bytes(needed) and not self.is_out_of_inodes
+
+    @property
+    def is_full(self) -> bool:
+        return not self.has_space_for(MIN_FREE_BYTES)
+
+
+def measure_locally(directory: Path | str) -> Room:
+    """Return the room in a directory of the control node. Raises OSError."""
+    stats = os.statvfs(directory)
+    return Room.from_counts(shutil.disk_usage(directory).free, stats.f_files, stats.f_favail)
 
 
 def command(paths: Iterable[str]) -> str:
@@ -36,10 +81,9 @@ done"""
 
 def parse(output: str) -> list[str]:
     """Return the paths whose disk is full. Raises ValueError for malformed output."""
-    rows = (line.split(maxsplit=4) for line in output.splitlines())
-    return [path for blocks, size, total, free, path in rows if is_full(int(blocks) * int(size), int(total), int(free))]
-
-
-def is_full(free: int, inodes: int, free_inodes: int) -> bool:
-    # A file system that allocates inodes on demand reports a total of 0.
-    return free < MIN_FREE_BYTES or (inodes > 0 and free_inodes == 0)
+    full = []
+    for line in output.splitlines():
+        blocks, block_size, inodes, free_inodes, path = line.split(maxsplit=4)
+        if Room.from_counts(int(blocks) * int(block_size), int(inodes), int(free_inodes)).is_full:
+            full.append(path)
+    return full

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from requorum.facts.machine.disk import Room
+
 PACKAGES = {
     "coreutils": (
         "base64 chmod chown chroot cksum cp cut date dd df dirname du head id install ln mkdir mktemp mv nice od "
@@ -34,7 +36,7 @@ echo "missing=$missing"
 """Shell: prints which of these programs are not installed."""
 
 _DISKS = r"""
-disk() { nearest "$2"; echo "disk=$1 $(stat -L -c '%d %u' "$near") $(stat -f -c '%a %S %c %d' "$near")"; }
+disk() { nearest "$2"; echo "disk=$1 $(stat -L -c '%d %u' "$near") $(stat -f -c '%a %S %c %d %b %f' "$near")"; }
 disk data "${data:-/var/lib/etcd}"
 disk backup "$backup"
 [[ $wal/ == "$data"/* ]] || {
@@ -127,9 +129,7 @@ class Disk:
     device: int
     owner: int
     """The user ID of the directory's owner."""
-    free: int
-    free_inodes: int | None = None
-    """None if the file system allocates them on demand."""
+    room: Room
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +173,13 @@ class Provisions:
     def disk(self, place: str) -> Disk | None:
         return next((disk for disk in self.disks if disk.place == place), None)
 
+    def is_same_disk(self, place: str, other: str) -> bool:
+        """Return whether two places share a file system. A WAL that was not measured is in the data directory."""
+        devices = {disk.place: disk.device for disk in self.disks}
+        devices.setdefault("data", -1)
+        devices.setdefault("wal", devices["data"])
+        return devices.get(place) == devices.get(other)
+
 
 def parse(output: str) -> Provisions:
     """Parse the output of `COMMAND`. A disk that could not be read is left out. Raises ValueError for malformed output."""
@@ -182,7 +189,7 @@ def parse(output: str) -> Provisions:
     of_root = [value.split(" ", 4) for key, value in lines if key == "of_root"]
     values = dict(lines)
     return Provisions(
-        disks=tuple(_disk(*words) for words in disks if len(words) == 7),
+        disks=tuple(_disk(*words) for words in disks if len(words) == 9),
         denied=tuple(Denied(path, kind, use == "dedicated") for kind, use, path in denied),
         unknown_user=values.get("unknown_user", ""),
         sandbox_error=values.get("sandbox_error", ""),
@@ -197,5 +204,6 @@ def parse(output: str) -> Provisions:
 
 
 def _disk(place: str, *numbers: str) -> Disk:
-    device, owner, blocks, block_size, inodes, free_inodes = map(int, numbers)
-    return Disk(place, device, owner, blocks * block_size, free_inodes if inodes > 0 else None)
+    device, owner, available, block_size, inodes, free_inodes, blocks, unused = map(int, numbers)
+    used = (blocks - unused) * block_size
+    return Disk(place, device, owner, Room.from_counts(available * block_size, inodes, free_inodes, used))

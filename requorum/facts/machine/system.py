@@ -10,6 +10,7 @@ from datetime import datetime, timezone
 from requorum.facts.deployment.image_files import IMAGE_FILES
 from requorum.facts.deployment.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.facts.machine import requirements
+from requorum.facts.machine.disk import Room
 from requorum.facts.machine.nearby_data import NEARBY
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.requirements import Provisions
@@ -366,6 +367,19 @@ class Machine:
     provisions: Provisions = field(default_factory=Provisions)
     asked_at: float = field(default=0.0, compare=False)
     """When the control node asked for `clock`, by its own clock; 0 if that is unknown."""
+
+    @property
+    def data_room(self) -> Room:
+        return self._room("data", self.data_free)
+
+    @property
+    def backup_room(self) -> Room:
+        return self._room("backup", self.backup_free)
+
+    def _room(self, place: str, free: int) -> Room:
+        """Combine the free bytes, which every survey reads, with the figures that only the first one reads."""
+        disk = self.provisions.disk(place)
+        return replace(disk.room, free=free) if disk else Room(free)
 
     @property
     def time(self) -> datetime:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 from dataclasses import dataclass
 from posixpath import dirname
@@ -36,7 +35,7 @@ def find(run: Run, host: str, error_text: str) -> FullDisks:
     paths = _paths(run)
     results = read_each(paths, lambda name: _full_paths(run, name, paths[name]))
     full = {name: result for name, result in results.items() if result}
-    if _is_full_locally(run):
+    if disk.measure_locally(run.folder).is_full:
         full[CONTROL_NODE_LABEL] = [str(run.folder)]
     if full:
         lines = [f"The disk for {', '.join(result)} on {name} is full." for name, result in full.items()]
@@ -76,8 +75,3 @@ def _full_paths(run: Run, name: str, paths: Iterable[str]) -> list[str]:
         return disk.parse(run.remotes[name].run(disk.command(paths), seconds=10).stdout)
     except (RemoteError, JournalError, ValueError):
         return []
-
-
-def _is_full_locally(run: Run) -> bool:
-    stats = os.statvfs(run.folder)
-    return disk.is_full(stats.f_bavail * stats.f_frsize, stats.f_files, stats.f_favail)

@@ -6,7 +6,6 @@ host. So it needs no confirmation, marker or host lock.
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -16,7 +15,6 @@ from pathlib import Path, PurePosixPath
 from shlex import quote
 
 from requorum.audit.journal.file import Journal
-from requorum.audit.text import size
 from requorum.backups import format as backup_dir
 from requorum.backups.catalog import Pruned, open_backups, prune
 from requorum.backups.format import Backup, Manifest, SavedFile
@@ -27,9 +25,11 @@ from requorum.changes.backup import SaveSnapshot
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
+from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import measure_locally
 from requorum.facts.shell import CTL
 from requorum.facts.state.api import denial_in
 from requorum.facts.state.v2_api import CTL2
@@ -180,14 +180,12 @@ class _Job:
         if not sources:
             raise NoBackupError([one for found in problems.values() for one in found], is_refusal=True)
         needed = max(map(database_bytes, sources)) * (2 if with_v2 else 1) + _LOCAL_RESERVE
-        if (free := shutil.disk_usage(self._part).free) < needed:
-            summary = f"{self._part.parent} on the control node has {size(free)} free. The backup needs {size(needed)}."
-            remedy = (
-                "The files are verified there before they are stored. Free space, or set TMPDIR to a larger disk."
-                if self._staging.is_temporary
-                else "Free space there, or choose another directory with --to. `--keep` removes backups only afterwards."
-            )
-            raise NoBackupError([Problem("backup-no-space", "", summary, remedy)], is_refusal=True)
+        advice = "You can instead choose another directory with --to. `--keep` removes backups only afterwards."
+        if self._staging.is_temporary:
+            advice = "The files are verified there before they are stored. You can instead set TMPDIR to another disk."
+        place = Place("", f"{self._part.parent} on the control node", measure_locally(self._part), advice)
+        if shortage := check_room("backup-no-space", place, needed, "the backup"):
+            raise NoBackupError(shortage, is_refusal=True)
         return sources
 
     def _paths(self, host: str) -> operations.BackupPaths:

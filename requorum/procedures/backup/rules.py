@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from requorum import invocation
-from requorum.audit.text import size
 from requorum.diagnosis.preflight import authentication
-from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes
+from requorum.diagnosis.preflight.capacity import database_bytes
+from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.problems import Problem
@@ -64,11 +64,8 @@ def check_host_space(facts: HostFacts, inventory: Inventory, *, with_v2: bool) -
     """Return a problem if a host's backup directory cannot take the snapshot and, `with_v2`, the copies for the v2 data."""
     machine, directory = facts.machine, inventory.backup.directory
     needed = database_bytes(facts) + RESERVE + (2 * machine.data_used + SEGMENT if with_v2 else 0)
-    if machine.backup_free >= needed:
-        return []
-    summary = f"{directory} has {size(machine.backup_free)} free. The backup needs {size(needed)} there while it runs."
-    remedy = "Free space there, or set another `backup.directory` in the inventory."
-    return [Problem("backup-no-space", facts.name, summary, remedy)]
+    place = Place(facts.name, str(directory), machine.backup_room)
+    return check_room("backup-no-space", place, needed, "the backup's temporary files")
 
 
 def describe_absent_members(reached: Sequence[HostFacts], unreachable: Mapping[str, str]) -> list[str]:

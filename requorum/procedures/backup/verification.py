@@ -22,6 +22,7 @@ from requorum.backups.format import Backup, BackupError, DamagedManifestError, S
 from requorum.backups.plain_copy import copy_from_backup
 from requorum.backups.snapshot_file import SnapshotError, damaged, read_file
 from requorum.backups.stores.base import StoreError
+from requorum.diagnosis.preflight import space
 from requorum.diagnosis.preflight.requirements import check_sandbox
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
@@ -308,7 +309,7 @@ def check_room(remote: Remote, snapshot: Snapshot, directory: PurePosixPath, sha
 
     Raises SnapshotError and RemoteError."""
     disk = Upload(remote, snapshot, directory).inspect()
-    memory, space, reserve = disk.memory, disk.free, RESERVE + int(share * disk.total)
+    memory = disk.memory
     if memory < 0:  # An old kernel reports only the unused memory.
         kib = remote.run(harmless("awk '$1 == \"MemFree:\" {print $2}' /proc/meminfo")).stdout.strip()
         memory = int(kib) << 10 if kib.isdecimal() else 0
@@ -317,11 +318,9 @@ def check_room(remote: Remote, snapshot: Snapshot, directory: PurePosixPath, sha
         summary = f"It has {size(memory)} of memory available, and the restore test needs {size(needed)}."
         remedy = "Free memory there, or name the inventory of a test cluster with the same version of etcd."
         problems.append(Problem("snapshot-no-space", remote.name, summary, remedy))
-    if space < (needed := 2 * snapshot.size + SANDBOX_EXTRA + reserve):
-        summary = f"{directory} has {size(space)} free, and the restore test needs {size(needed)}."
-        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
-        problems.append(Problem("snapshot-no-space", remote.name, summary, remedy))
-    return problems
+    needed = 2 * snapshot.size + SANDBOX_EXTRA + RESERVE + int(share * disk.total)
+    place = space.Place(remote.name, str(directory), disk.room)
+    return problems + space.check_room("snapshot-no-space", place, needed, "the restore test")
 
 
 def _try_on(upload: Upload, surveyed: HostFacts) -> str:

@@ -13,7 +13,7 @@ from requorum.diagnosis.preflight.capacity import (
     running_quota,
     suggest_quota,
 )
-from requorum.diagnosis.preflight.requirements import Use, check_space
+from requorum.diagnosis.preflight.space import Use, check_space
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines, rerun_with
 from requorum.etcd.storage.usage import Usage

@@ -15,11 +15,12 @@ from requorum import progress
 from requorum.audit.text import size
 from requorum.changes import sandbox, sandbox_restore
 from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, write_sandbox_log
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import MEASURE
+from requorum.facts.machine.disk import MEASURE, Room
 from requorum.problems import Problem
 from requorum.procedures.restore.preflight import check_versions
 from requorum.procedures.restore.snapshots.trial import SANDBOX_EXTRA, Upload, sandbox_programs
@@ -68,11 +69,12 @@ class HostSandbox(Sandbox):
         work = parent / DIRECTORY
         script = f"""#: measure the free space and memory for a replay
 {cleanup_script(work)}{MEASURE}
-measure {quote(str(parent))} && echo $missing $free $memory"""
+measure {quote(str(parent))} && echo $missing $free $inodes $memory"""
         result = remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
-        missing, disk, memory = map(int, result.stdout.split())
+        missing, free, inodes, free_inodes, memory = map(int, result.stdout.split())
+        disk = Room.from_counts(free, inodes, free_inodes)
         require(check_capacity(facts.name, parent, base_size, wal_size, disk=disk, memory=memory))
         try:
             yield work
@@ -100,15 +102,14 @@ measure {quote(str(parent))} && echo $missing $free $memory"""
 
 
 def check_capacity(
-    host: str, directory: PurePosixPath, base_size: int, wal_size: int, *, disk: int, memory: int
+    host: str, directory: PurePosixPath, base_size: int, wal_size: int, *, disk: Room, memory: int
 ) -> list[Problem]:
     """Return why a host's free `disk` and `memory` are too small for a replay. A negative `memory` is unknown."""
-    problems = []
     # The base exists twice until it is restored. A record can then take twice as much room as its entry.
-    if disk < (needed := base_size + wal_size + max(base_size, 2 * wal_size) + SANDBOX_EXTRA):
-        summary = f"{directory} has {size(disk)} free, and needs {size(needed)} to replay the WAL in a sandbox."
-        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
-        problems.append(Problem("replay-no-space", host, summary, remedy))
+    needed = base_size + wal_size + max(base_size, 2 * wal_size) + SANDBOX_EXTRA
+    problems = check_room(
+        "replay-no-space", Place(host, str(directory), disk), needed, "replaying the WAL in a sandbox"
+    )
     # etcd holds an index of the keys and the whole WAL in memory.
     if 0 <= memory < (needed := base_size // 4 + 2 * wal_size + _IDLE_MEMORY):
         summary = f"{size(memory)} of memory is available, and replaying the WAL in a sandbox needs {size(needed)}."

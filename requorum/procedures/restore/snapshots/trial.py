@@ -14,19 +14,19 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from shlex import quote
 
-from requorum.audit.text import size
 from requorum.backups.snapshot_file import SnapshotError, unreadable
 from requorum.changes import sandbox, sandbox_restore
 from requorum.changes.backup import DIGEST
 from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
 from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.deployment.runtime import TOOLS
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import system as machine
-from requorum.facts.machine.disk import MEASURE
+from requorum.facts.machine.disk import MEASURE, Room
 from requorum.facts.restore import has_restored_data
 from requorum.problems import Problem
 from requorum.procedures.restore.preflight import check_not_newer, check_restore_tool
@@ -48,8 +48,8 @@ class Destination:
 
     has_file: bool
     """The snapshot is already there, with the right hash."""
-    free: int
-    """In bytes, counting what a killed upload has left as free."""
+    room: Room
+    """What a killed upload has left counts as free."""
     missing_directories: int
     """How many of the last directories of the path do not exist."""
     total: int
@@ -80,12 +80,12 @@ directory={quote(str(self.directory))} file={quote(str(self.path))} expected={se
 there=0 left=0
 [ ! -f "$file" ] || [ "$(rq_watch_read "Verify the snapshot" {self.snapshot.size} digest < "$file")" != $expected ] || there=1
 [ ! -f "$file.part" ] || left=$(stat -c %s "$file.part")
-measure "$directory" && echo $there $((free + left)) $missing $total $memory"""
+measure "$directory" && echo $there $((free + left)) $inodes $missing $total $memory"""
         result = self.remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
-        there, *numbers = map(int, result.stdout.split())
-        return Destination(bool(there), *numbers)
+        there, free, inodes, free_inodes, *numbers = map(int, result.stdout.split())
+        return Destination(bool(there), Room.from_counts(free, inodes, free_inodes), *numbers)
 
     def send(self) -> None:
         """Copy the snapshot to the host. The host that it came from copies its own file. Raises SnapshotError and RemoteError."""
@@ -197,12 +197,8 @@ class _Distribution:
         found = self.before[facts.name] = self.uploads[facts.name].inspect()
         needed = 0 if found.has_file else self.snapshot.size
         needed += self.snapshot.size + SANDBOX_EXTRA if facts.name in self.tried else 0
-        if found.free >= needed:
-            return []
         purpose = "the snapshot and the sandbox that tests it" if facts.name in self.tried else "the snapshot"
-        summary = f"{self.directory} has {size(found.free)} free, and needs {size(needed)} for {purpose}."
-        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
-        return [Problem("snapshot-no-space", facts.name, summary, remedy)]
+        return check_room("snapshot-no-space", Place(facts.name, str(self.directory), found.room), needed, purpose)
 
     def _put_and_try(self, facts: HostFacts) -> list[Problem]:
         snapshot, upload = self.snapshot, self.uploads[facts.name]

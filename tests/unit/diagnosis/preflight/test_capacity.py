@@ -8,7 +8,8 @@ import pytest
 
 from requorum import operations
 from requorum.changes.membership import DisarmNoSpace
-from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, check_quota, has_alarm
+from requorum.diagnosis.preflight.capacity import check_capacity, check_quota, has_alarm
+from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config.env_file import PATH
 from requorum.etcd.storage.backend import Alarm
@@ -159,10 +160,9 @@ def test_joiner_needs_space_for_the_survivors_data() -> None:
     need = 3 * GIB + 2 * SEGMENT
     for free, refused in ((need, False), (need - 1, True)):
         found = check_capacity(replace(emptied(1), machine=machine(1, data_free=free)), survivor)
-        assert [
-            f"has {free} bytes free. It needs {need} for the data of {survivor.name}" in problem.summary
-            for problem in found
-        ] == [True] * refused
+        assert [f"needs 3.4 GB for the data of {survivor.name}" in problem.summary for problem in found] == [
+            True
+        ] * refused
 
 
 @pytest.mark.parametrize(

@@ -76,7 +76,7 @@ def test_an_assumed_outage_requires_what_a_healthy_survivor_does_not_need_today(
             "supports etcd 3.2 and later 3.x",
             "etcd-version-unsupported",
         ),
-        (replace(FIT, machine=machine(0, data_free=1_999_999)), "twice the size of the data: 2000000", "data-no-space"),
+        (replace(FIT, machine=machine(0, data_free=1_999_999)), "needs 2.0 MB for a recovery", "data-no-space"),
         (replace(FIT, machine=machine(0, backup_free=1_999_999)), "backup directory", "backup-no-space"),
         (replace(FIT, unit=unit(load="not-found")), "etcd.service is not-found", "unit-not-loaded"),
         (

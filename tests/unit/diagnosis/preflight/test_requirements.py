@@ -13,14 +13,16 @@ import pytest
 
 from requorum import operations
 from requorum.changes.data_dir import GiveDirectory
-from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, database_bytes
+from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_storage
 from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
+from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.facts import shell
 from requorum.facts.containers import manifest
 from requorum.facts.containers.pod import Pod
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import requirements
+from requorum.facts.machine.disk import Room
 from requorum.facts.machine.requirements import Denied, Disk, Provisions
 from requorum.facts.pki.certificates import CertificateFile, Certificates
 from requorum.problems import Problem
@@ -85,7 +87,7 @@ def test_a_joiner_needs_its_user_and_access_to_the_data_that_it_keeps() -> None:
 
 @pytest.mark.parametrize(("directory_owner", "expected"), [(0, "1001"), (101001, "")])
 def test_a_containers_user_gets_only_a_directory_of_root(directory_owner: int, expected: str) -> None:
-    host = having(emptied(1), provisions=Provisions((Disk("data", 1, directory_owner, NEEDED),)))
+    host = having(emptied(1), provisions=Provisions((Disk("data", 1, directory_owner, Room(NEEDED)),)))
     text = POD.manifest.text.replace("\nspec:\n", "\nspec:\n  securityContext: {runAsUser: 1001}\n")
     container = replace(container_unit(), exec_start="/usr/bin/docker run --user 1001:0 IMAGE")
     for unit in (container, pod_unit(pod=Pod(manifest.parse(text, "etcd.yaml")))):
@@ -96,16 +98,16 @@ def test_a_containers_user_gets_only_a_directory_of_root(directory_owner: int, e
 @pytest.mark.parametrize(
     ("other", "wal_used", "expected"),
     [
-        (Disk("backup", 2, 0, 0), 0, ""),
-        (Disk("backup", 1, 0, NEEDED), 0, "the backup of its own data"),
-        (Disk("wal", 2, 0, SEGMENT), 0, "The WAL directory"),
-        (Disk("wal", 2, 0, SEGMENT), SEGMENT, ""),
-        (Disk("wal", 2, 0, 0), 3 * SEGMENT, "the old WAL"),
-        (Disk("wal", 2, 0, NEEDED, free_inodes=3), 0, "3 free inodes"),
+        (Disk("backup", 2, 0, Room(0)), 0, ""),
+        (Disk("backup", 1, 0, Room(NEEDED)), 0, "the backup of its own data"),
+        (Disk("wal", 2, 0, Room(SEGMENT)), 0, "The WAL directory"),
+        (Disk("wal", 2, 0, Room(SEGMENT)), SEGMENT, ""),
+        (Disk("wal", 2, 0, Room(0)), 3 * SEGMENT, "the old WAL"),
+        (Disk("wal", 2, 0, Room(NEEDED, free_inodes=3)), 0, "3 free inodes"),
     ],
 )
 def test_space_is_added_up_per_file_system(other: Disk, wal_used: int, expected: str) -> None:
-    found = Provisions((Disk("data", 1, 0, NEEDED), other), wal_used=wal_used)
+    found = Provisions((Disk("data", 1, 0, Room(NEEDED)), other), wal_used=wal_used)
     problems = check_capacity(having(stopped(1), data_free=NEEDED, provisions=found), SURVIVOR)
     assert [expected in problem.summary for problem in problems] == [True] * bool(expected)
 

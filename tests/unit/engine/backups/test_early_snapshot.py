@@ -11,6 +11,7 @@ import pytest
 from requorum.changes.backup import SaveSnapshot, SaveSnapshotAlongside
 from requorum.engine.backups import early_snapshot
 from requorum.engine.backups.early_snapshot import is_order_free, is_worthwhile
+from requorum.facts.machine.disk import Room
 from requorum.parsing.backup_names import SUMS
 from requorum.remote import RemoteError
 from tests.unit.builders import facts
@@ -40,7 +41,7 @@ def test_it_needs_a_large_database_and_room_for_a_rerun(
 ) -> None:
     monkeypatch.setattr(early_snapshot, "database_bytes", lambda _: size << 20)
     machine = replace(facts(0).machine, data_used=200 << 20, backup_free=on_host << 20)
-    assert is_worthwhile(replace(facts(0), machine=machine), on_control_node << 20) == expected
+    assert is_worthwhile(replace(facts(0), machine=machine), Room(on_control_node << 20)) == expected
 
 
 def test_two_attempts_at_once_save_one_snapshot(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry, LogReader
 from requorum.etcd.storage.wal.sandbox_log import SEGMENT, write_sandbox_log
+from requorum.facts.machine.disk import Room
 from requorum.procedures.restore.salvage.sandbox import HostSandbox, check_capacity
 from requorum.remote import Remote
 from requorum.salvage.advice import RECOVERY, Advice
@@ -45,7 +46,9 @@ def test_a_gap_is_refused_before_the_host_is_used(tmp_path: Path) -> None:
     [(5 * GB, GB, []), (5 * GB, -1, []), (4 * GB, GB, ["replay-no-space"]), (5 * GB, GB // 2, ["replay-no-memory"])],
 )
 def test_the_host_needs_room_for_the_copies(disk: int, memory: int, codes: list[str]) -> None:
-    assert [one.code for one in check_capacity("etcd-0", BACKUP, 2 * GB, GB // 10, disk=disk, memory=memory)] == codes
+    assert [
+        one.code for one in check_capacity("etcd-0", BACKUP, 2 * GB, GB // 10, disk=Room(disk), memory=memory)
+    ] == codes
 
 
 @pytest.mark.parametrize(("revision", "keys", "differs"), [(9, 4, False), (9, None, False), (8, 4, True), (9, 0, True)])

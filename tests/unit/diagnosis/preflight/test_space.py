@@ -1,0 +1,69 @@
+"""Every check for room counts bytes and inodes, and says what is missing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.preflight.hosts import check_backup_space
+from requorum.diagnosis.preflight.stopped import check_startable
+from requorum.facts.host import HostFacts
+from requorum.facts.machine.disk import Room
+from requorum.facts.machine.requirements import Disk, Provisions
+from requorum.procedures.backup.rules import check_host_space
+from tests.unit.builders import inventory, stopped
+
+MB = 1_000_000
+PLENTY = Room(9000 * MB, 9000)
+NO_INODES = Room(9000 * MB, 0)
+
+
+def host(data: Room = PLENTY, wal: Room = PLENTY, backup: Room = PLENTY, entries=("member",)) -> HostFacts:
+    """Return a stopped member with 151 MB of data, and three file systems."""
+    disks = (Disk("data", 1, 0, data), Disk("wal", 2, 0, wal), Disk("backup", 3, 0, backup))
+    machine = replace(
+        stopped(1).machine,
+        data_used=151 * MB,
+        data_entries=entries,
+        data_free=data.free,
+        backup_free=backup.free,
+        provisions=Provisions(disks),
+    )
+    return replace(stopped(1), machine=machine)
+
+
+@pytest.mark.parametrize("place", ["data", "wal"])
+@pytest.mark.parametrize(("room", "expected"), [(NO_INODES, "0 free inodes"), (Room(0), "0 bytes free")])
+def test_no_member_is_started_on_a_full_disk(place: str, room: Room, expected: str) -> None:
+    [problem] = check_startable(host(**{place: room}))
+    assert problem.code == "data-no-space"
+    assert problem.summary.lower().startswith(f"the {place} directory")
+    assert expected in problem.summary
+
+
+def test_backups_need_inodes() -> None:
+    facts = host(backup=NO_INODES)
+    [of_recovery] = check_backup_space(facts, may_have_tail=False)
+    [of_backup] = check_host_space(facts, inventory(), with_v2=False)
+    assert "0 free inodes" in of_recovery.summary
+    assert "0 free inodes" in of_backup.summary
+
+
+@pytest.mark.parametrize(
+    ("used", "entries", "expected"),
+    [
+        (151, ("member",), "Enlarge that file system by at least 310 MB. etcd's own data fills it."),
+        (171, ("member",), "Enlarge that file system by at least 310 MB. Other files take only 20 MB there."),
+        (900, ("member",), "Free at least 310 MB"),
+        (151, ("member", "old.tar"), "Free at least 310 MB"),
+    ],
+)
+def test_disk_must_grow_if_too_little_can_be_freed(used: int, entries: tuple[str, ...], expected: str) -> None:
+    [problem] = check_startable(host(Room(0, used=used * MB), entries=entries))
+    assert problem.remedy.startswith(expected)
+
+
+def test_the_advised_amount_is_enough_for_the_recovery() -> None:
+    enlarged = host(Room(310 * MB))
+    assert check_startable(enlarged) + check_backup_space(enlarged, may_have_tail=False) == []
