@@ -219,11 +219,10 @@ def _finish_recovery() -> str:
 
 
 def upgrade_notes(diagnosis: Diagnosis, hosts: Iterable[HostFacts]) -> list[str]:
-    """Return a warning if members have joined as learners, and a host's etcd does not store their promotion.
-
-    An unfinished recovery counts, because the interrupted run may have added every member.
-    """
-    if diagnosis.verdict is Verdict.RESTORE or not (diagnosis.joiners or diagnosis.verdict is Verdict.UNFINISHED):
+    """Return a warning if members have joined as learners, and a host's etcd does not store their promotion."""
+    hosts = list(hosts)
+    adds_members = bool(set(diagnosis.joiners) & set(diagnosis.others))
+    if diagnosis.verdict is Verdict.RESTORE or not (adds_members or any(map(_has_earlier_join, hosts))):
         return []
     versions = {facts.machine.etcd_version: capabilities(facts.machine.etcd_version) for facts in hosts}
     affected = [version for version, can in versions.items() if can.has_learners and not can.stores_promotions]
@@ -233,3 +232,15 @@ def upgrade_notes(diagnosis: Diagnosis, hosts: Iterable[HostFacts]) -> list[str]
         "Before you upgrade to etcd 3.6, upgrade every member to 3.5.26 or a later 3.5. "
         f"The database of etcd {' and '.join(affected)} still lists rejoined members as learners, so 3.6 may not start."
     ]
+
+
+def _has_earlier_join(facts: HostFacts) -> bool:
+    """Return whether a host lists a learner, or a member that an interrupted run of this recovery has added."""
+    listed = facts.api.members or facts.data
+    if listed is None or len(listed.members) < 2:
+        return False
+    if any(member.is_learner for member in listed.members):
+        return True
+    if facts.marker is None or facts.marker.restore or not facts.marker.members:
+        return False
+    return any(member.id not in facts.marker.member_ids for member in listed.members)

@@ -64,6 +64,15 @@ def _etcdctl_path(conf: EtcdConfig) -> str:
     return "etcdctl" if directory in ("", *_SEARCHED) else shlex.quote(f"{directory}/etcdctl")
 
 
+def read_only_advice(mounts: Iterable[str]) -> str:
+    return lines(
+        "The kernel makes a file system read-only after a disk error, so read its log first:",
+        command("dmesg | tail -n 50"),
+        "If the disk and its file system are sound, run:",
+        *(command(f"mount -o remount,rw {shlex.quote(mount)}") for mount in mounts),
+    )
+
+
 def as_sentence(text: str) -> str:
     """Return a phrase, such as the text of an error, with a capital letter and a full stop.
 

@@ -249,8 +249,8 @@ def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path:
             "chmod 0644 /etc/etcd/peer.key",
             ["can read the private key /etc/etcd/peer.key", "chmod o= /etc/etcd/peer.key"],
         ),
-        ("chown root: /etc/etcd/peer.key", ["/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is missing, or"]),
-        ("rm /etc/etcd/peer.key", ["/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is missing, or"]),
+        ("chown root: /etc/etcd/peer.key", ["cannot read /etc/etcd/peer.key (ETCD_PEER_KEY_FILE)"]),
+        ("rm /etc/etcd/peer.key", ["/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is missing."]),
     ],
     ids=["world-readable", "wrong-owner", "missing"],
 )

@@ -30,7 +30,7 @@ from tests.stored_keys import keys_at
 pytestmark = pytest.mark.full
 
 REFUSAL = ["[other-cluster-bootstrapped]", "--survivor etcd-0.example.com --accept-loss"]
-BOOTSTRAPPED_ALONE = "etcd-2.example.com lost its data and has bootstrapped another cluster"
+BOOTSTRAPPED_ALONE = "etcd-2.example.com started without data and has bootstrapped another cluster"
 NEW_KEYS = [b"/new/a", b"/new/b"]
 DIFFERENCE = "differs in /new/a, /new/b"
 NEW_VALUE = "only-in-the-other-cluster"

@@ -81,7 +81,7 @@ def _force_flag_false(lab: Lab) -> None:
 
 CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "expired": (_expired, ["/etc/etcd/server.crt expired on", "/etc/etcd/peer.crt expired on"]),
-    "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing, or etcd's user cannot read it"]),
+    "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing."]),
     "no-tls": (_no_tls, ["etcd.conf does not set ETCD_PEER_CERT_FILE, ETCD_PEER_KEY_FILE, ETCD_PEER_TRUSTED_CA_FILE"]),
     "masked": (_masked, ["etcd.service is masked. Requorum did not mask it", "systemctl unmask etcd"]),
     "port-taken": (_port_taken, ["Another process listens on port 2379", "stop it: ss -ltnp"]),

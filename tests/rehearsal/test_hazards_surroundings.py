@@ -306,7 +306,8 @@ def test_full_backup_directory_is_refused(lost: Lab) -> None:
 def test_unwritable_path_is_refused(lost: Lab, script: str, place: str) -> None:
     """A read-only file system, or a file in place of a directory, is found before the first change."""
     lost.run("etcd-0", script)
-    refused(lost, "lost", ["etcd-0.example.com", f"Cannot write to {place}.", "Mount it read-write"])
+    advice = "dmesg" if "mount" in script else "move it away"
+    refused(lost, "lost", ["etcd-0.example.com", f"Cannot write to {place}.", advice])
 
 
 @pytest.mark.full

@@ -193,7 +193,7 @@ def _contradictions(first: HostFacts, second: HostFacts, *, is_newest: bool) -> 
     """Yield the signs of two histories. `first` has more data, and `is_newest` says that no member has even more."""
     for one, other in ((first, second), (second, first)):
         if has_bootstrapped_since(one, other):
-            yield f"{one.name} lost its data and has bootstrapped another cluster."
+            yield f"{one.name} started without data and has bootstrapped another cluster."
     if first.cluster_id and second.cluster_id and first.cluster_id != second.cluster_id:
         yield f"{first.name} has data of cluster {first.cluster_id:x}, and {second.name} of {second.cluster_id:x}."
     a, b, both = first.on_disk, second.on_disk, f"{first.name} and {second.name}"

@@ -53,7 +53,7 @@ def is_empty_control_plane(facts: HostFacts) -> bool:
 
 
 def has_bootstrapped_since(facts: HostFacts, original: HostFacts) -> bool:
-    """Return whether a host of the cluster of `original` has lost its data, and has then bootstrapped a cluster again."""
+    """Return whether a host of the cluster of `original` has started without data, and has bootstrapped a cluster again."""
     new, old = facts.on_disk, original.on_disk
     if new is None or old is None or is_blank(original) or not is_founder(new):
         return False

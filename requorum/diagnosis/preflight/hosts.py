@@ -20,7 +20,7 @@ from requorum.diagnosis.preflight.start_failures import (
     port_conflicts,
     start_obstacles,
 )
-from requorum.diagnosis.wording import as_sentence
+from requorum.diagnosis.wording import as_sentence, command, lines, read_only_advice
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
@@ -264,20 +264,26 @@ def _check_member_name(facts: HostFacts) -> list[Problem]:
 def _check_access(facts: HostFacts) -> list[Problem]:
     machine, problems = facts.machine, []
     if machine.uid == 0 and machine.unwritable:
-        problems.append(
-            Problem(
-                "path-not-writable",
-                facts.name,
-                f"Cannot write to {', '.join(machine.unwritable)}."
-                + "".join(f" The file system at {mount} is read-only." for mount in machine.read_only),
-                "Mount it read-write, or make it a directory that root owns. If it is immutable, this shows an i:\n"
-                f"  lsattr -d {shlex.join(machine.unwritable)}\n"
-                f"To clear that attribute:\n  chattr -i {shlex.join(machine.unwritable)}",
-            )
-        )
+        problems.append(_unwritable_problem(facts))
     if cause := machine.inaccessible:
         problems.append(Problem("data-inaccessible", facts.name, cause.summary, cause.remedy))
     return problems
+
+
+def _unwritable_problem(facts: HostFacts) -> Problem:
+    machine = facts.machine
+    summary = f"Cannot write to {', '.join(machine.unwritable)}."
+    if machine.read_only:
+        summary += "".join(f" The file system at {mount} is read-only." for mount in machine.read_only)
+        return Problem("path-not-writable", facts.name, summary, read_only_advice(machine.read_only))
+    paths = shlex.join(machine.unwritable)
+    remedy = lines(
+        "If a file is in the place of a directory, move it away. If a path is immutable, this shows an i:",
+        command(f"lsattr -d {paths}"),
+        "To clear that attribute:",
+        command(f"chattr -i {paths}"),
+    )
+    return Problem("path-not-writable", facts.name, summary, remedy)
 
 
 def check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Problem]:

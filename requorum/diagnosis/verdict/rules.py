@@ -157,7 +157,7 @@ def data_not_read(hosts: Hosts) -> list[Problem]:
 def empty_control_plane(hosts: Hosts) -> list[Problem]:
     """Refuse if all that is left is a cluster that a kubeadm node has bootstrapped. It lacks kubeadm's own objects."""
     summary = (
-        "It lost its data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
+        "It started without data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
         "No reached host is known to have the original data."
     )
     remedy = "Do not use this cluster. Bring up a host that has the original data and rerun."

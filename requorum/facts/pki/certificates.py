@@ -90,7 +90,11 @@ COMMAND = (
 user=$(systemctl show "$unit" -p User | cut -d= -f2)
 paths=()
 for variable in $variables; do value=${variable,,}; paths+=("${!value}"); done
-ask=(bash -c 'for path; do [ -r "$path" ] && echo "$path"; done' readable)
+# Prints each readable path, and "closed DIRECTORY" for a directory above it that the user cannot enter.
+ask=(bash -c 'for path; do
+  [ -r "$path" ] && echo "$path"
+  while [[ $path == /*/* ]]; do path=${path%/*}; [[ ! -d $path || -x $path ]] || echo "closed $path"; done
+done' readable)
 [ -z "$user" ] || ask=(runuser -u "$user" -- "${ask[@]}")  # one runuser session checks all the files
 readable=$("${ask[@]}" "${paths[@]}" 2>/dev/null)
 readable+=$'\n'$etcd_credentials  # systemd reads these for etcd, as root
@@ -104,7 +108,12 @@ for variable in $variables; do
   reads=no; [[ $'\n'$readable$'\n' != *$'\n'"$path"$'\n'* ]] || reads=yes
   [ -e "$path" ] || [ -L "$path" ] || reads=missing
   [[ $reads$variable != yes*KEY_FILE || $(stat -L -c %a "$path") == *0 ]] || reads=open
-  [ $reads != no ] || reads+=$(stat -L --printf ,%U:%G/%a "$path" "$(dirname "$path")" 2>/dev/null | tr ' ' _)
+  if [ $reads = no ]; then
+    closed=$path
+    while closed=${closed%/*}; [[ $closed == /* && $readable != *"closed $closed"$'\n'* ]]; do :; done
+    [[ $closed == /* ]] || closed=
+    reads+=$(stat -L --printf ",%U:%G/%a${closed:+,%n}" "${closed:-$path}" 2>/dev/null | tr ' ' _)
+  fi
   printf '%s %s %s %s\n' "$variable" "$reads" "$path" "$public"
 done
 [ -z "$etcd_client_cert" ] || echo etcd.auth
@@ -124,8 +133,10 @@ class CertificateFile:
     """The file exists, or a symbolic link of that name does."""
     exposed: bool = False
     """It is a private key with permissions for users other than its owner and group."""
-    access: tuple[str, ...] = ()
-    """The owner and mode of a file that etcd's user cannot read, and those of its directory."""
+    access: str = ""
+    """If etcd's user cannot read the file: the owner and mode of `closed_directory`, or else of the file."""
+    closed_directory: str = ""
+    """A directory above the file that etcd's user cannot enter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,17 +166,8 @@ class Certificates:
         but = {*but, *self.renewed}
         skipped = {setting for kind in but for setting in (PAIRS[kind].cert, PAIRS[kind].key)}
         skipped |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
-        problems = [
-            Problem(
-                "certificate-unreadable",
-                host,
-                f"{f.path} ({conf.spell(f.setting)}) is missing, or etcd's user cannot read it."
-                + (f" It has {f.access[0]}. Its directory has {f.access[1]}." if len(f.access) == 2 else ""),
-                "Restore the file, or correct its owner and mode.",
-            )
-            for f in self.files
-            if not f.readable and f.setting not in skipped
-        ]
+        unreadable = [file for file in self.files if not file.readable and file.setting not in skipped]
+        problems = _explain_unreadable(host, conf, unreadable)
         for kind, pair in PAIRS.items():
             urls = pair.urls_in(conf)
             if not urls or pair.is_automatic(conf):
@@ -293,6 +295,32 @@ def replacement_advice() -> str:
     )
 
 
+def _explain_unreadable(host: str, conf: EtcdConfig, files: Iterable[CertificateFile]) -> list[Problem]:
+    """Return one problem for each file or directory at fault, however many settings lead to it."""
+    files_by_cause: dict[str, list[CertificateFile]] = {}
+    for file in files:
+        files_by_cause.setdefault(file.closed_directory or file.path, []).append(file)
+    problems = []
+    for path, affected in files_by_cause.items():
+        first = affected[0]
+        settings = ", ".join(conf.spell(file.setting) for file in affected)
+        if first.closed_directory:
+            names = ", ".join(sorted({file.path.removeprefix(f"{path}/") for file in affected}))
+            summary = f"etcd's user cannot enter {path} ({first.access}), so it cannot read {names}."
+            remedy = "Correct the owner or mode of that directory."
+        elif first.access:
+            summary = f"etcd's user cannot read {path} ({settings}). It has {first.access}."
+            remedy = "Correct the owner or mode of the file."
+        elif first.there:
+            summary = f"etcd's user cannot read {path} ({settings})."
+            remedy = "If it is a symlink, restore its target."
+        else:
+            summary = f"{path} ({settings}) is missing."
+            remedy = "Restore the file."
+        problems.append(Problem("certificate-unreadable", host, summary, remedy))
+    return problems
+
+
 def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]) -> Problem:
     summary = f"The {pair.urls} URL uses HTTPS, but {conf.path} does not set {', '.join(map(conf.spell, unset))}."
     remedy = f"Add the missing settings to {conf.path}."
@@ -410,9 +438,18 @@ def parse(output: str) -> Certificates:
             pem = base64.b64decode(content, validate=True)
         except ValueError as error:
             raise ValueError(f"expected a certificate file in base64, found {line[:200]!r} ({error})") from None
-        readable = access in ("yes", "open")
-        owners = tuple(f"owner {one.replace('/', ', mode ')}" for one in access.split(",")[1:])
-        file = CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open", owners)
+        state, _, cause = access.partition(",")
+        owner_and_mode, _, closed_directory = cause.partition(",")
+        file = CertificateFile(
+            setting=_VARIABLES[variable],
+            path=path,
+            readable=state in ("yes", "open"),
+            pem=pem,
+            there=state != "missing",
+            exposed=state == "open",
+            access=f"owner {owner_and_mode.replace('/', ', mode ')}" if cause else "",
+            closed_directory=closed_directory,
+        )
         files.append(file)
     return Certificates(tuple(files), "etcd.auth" in lines)
 

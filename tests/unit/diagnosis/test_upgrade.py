@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from requorum.diagnosis.health import upgrade_notes
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from tests.unit.builders import facts, machine, names
+from requorum.facts.marker import line_of
+from tests.unit.builders import facts, healthy, machine, members, names, recovery_marker
 
 
 def notes(verdict: Verdict, joiners: tuple[str, ...], *versions: str) -> list[str]:
     hosts = [facts(n, machine=machine(n, etcd_version=version)) for n, version in enumerate(versions)]
-    return upgrade_notes(Diagnosis(verdict, proof=(), joiners=joiners), hosts)
+    return upgrade_notes(Diagnosis(verdict, proof=(), joiners=joiners, others=joiners), hosts)
 
 
 @pytest.mark.parametrize("version", ["3.5.1", "3.5.19"])
@@ -27,6 +30,13 @@ def test_other_versions_get_no_warning(version: str) -> None:
 
 
 def test_only_a_recovery_with_joins_warns() -> None:
-    assert notes(Verdict.UNFINISHED, (), "3.5.16")
+    assert not notes(Verdict.UNFINISHED, (), "3.5.16")
     assert not notes(Verdict.LOST, (), "3.5.16")
     assert not notes(Verdict.RESTORE, names(1), "3.5.16")
+
+
+@pytest.mark.parametrize(("listed", "warns"), [((0,), False), ((0, 1), False), ((0, 2), True)])
+def test_a_resumed_run_warns_only_if_a_member_was_added(listed: tuple[int, ...], warns: bool) -> None:
+    marker = replace(recovery_marker(0), members=tuple(map(line_of, members(0, 1))))
+    host = replace(healthy(0, members(*listed), marker=marker), machine=machine(0, etcd_version="3.5.16"))
+    assert bool(upgrade_notes(Diagnosis(Verdict.UNFINISHED, proof=()), [host])) == warns

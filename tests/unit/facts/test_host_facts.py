@@ -347,7 +347,7 @@ def test_expired_or_misnamed_certificate_is_reported(edit: dict[str, str], days:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ("ETCD_PEER_KEY_FILE yes", "ETCD_PEER_KEY_FILE no", "is missing, or etcd's user cannot read it"),
+        ("ETCD_PEER_KEY_FILE yes", "ETCD_PEER_KEY_FILE no", "etcd's user cannot read /etc/etcd/peer.key"),
         ("ETCD_PEER_CERT_FILE ", "", "etcd.conf does not set ETCD_PEER_CERT_FILE"),
     ],
 )

@@ -76,7 +76,7 @@ def others(revision: int = 3) -> list[HostFacts]:
 
 @pytest.mark.parametrize("revision", [3, 500])
 def test_refusal_prints_the_two_flags_however_far_the_other_cluster_is(revision: int) -> None:
-    evidence = f"{name(1)} lost its data and has bootstrapped another cluster."
+    evidence = f"{name(1)} started without data and has bootstrapped another cluster."
     assert_choice(survey(stopped(0, old(0)), *others(revision)), evidence, keeps=0, discards=[1, 2], code=REFUSAL[0])
 
 

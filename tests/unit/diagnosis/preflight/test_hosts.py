@@ -456,3 +456,11 @@ def test_member_list_that_cannot_be_edited_is_refused() -> None:
     [problem] = check_host(replace(stopped(0), conf=config), BACKUP)
     assert problem.code == "config-not-editable"
     assert f"{units.YAML}, line 5" in problem.summary
+
+
+@pytest.mark.parametrize("read_only", [(), ("/var",)])
+def test_a_read_only_file_system_points_to_the_kernels_log(read_only: tuple[str, ...]) -> None:
+    host = replace(FIT, machine=machine(0, unwritable=("/var/lib/etcd",), read_only=read_only))
+    [problem] = check_host(host, BACKUP)
+    assert ("dmesg" in problem.remedy) == bool(read_only)
+    assert ("chattr" in problem.remedy) != bool(read_only)

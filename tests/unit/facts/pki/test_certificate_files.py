@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import base64
+import os
+import tempfile
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -43,19 +45,33 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
 
 def test_an_unreadable_key_is_named_with_its_owner_and_mode(tmp_path: Path) -> None:
     (key := tmp_path / "peer.key").touch(0o600)
-    tmp_path.chmod(0o750)
     loop = certificates.COMMAND.partition("\nuser=")[2]
     fakes = "systemctl() { echo User=etcd; }; runuser() { :; }"
     script = f"{fakes}\nvariables=ETCD_PEER_KEY_FILE etcd_peer_key_file={key}\nuser={loop}"
     problem = certificates.parse(LocalShell().run(script, seconds=30).stdout).problems(HTTPS, NOW)[0]
     owner = f"owner {key.owner()}:{key.group()}"
-    assert problem.summary.endswith(f"It has {owner}, mode 600. Its directory has {owner}, mode 750.")
+    assert problem.summary.endswith(f"It has {owner}, mode 600.")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="runuser needs root")
+def test_a_closed_directory_is_one_problem() -> None:
+    with tempfile.TemporaryDirectory(dir="/tmp") as closed:  # pytest's own directories are closed to other users
+        pki = Path(closed, "pki")
+        pki.mkdir()
+        (pki / "a.crt").touch()
+        (pki / "a.key").touch()
+        settings = f"variables='ETCD_CERT_FILE ETCD_KEY_FILE' etcd_cert_file={pki}/a.crt etcd_key_file={pki}/a.key"
+        loop = certificates.COMMAND.partition("\nuser=")[2]
+        output = LocalShell().run(f"systemctl() {{ echo User=nobody; }}\n{settings}\nuser={loop}", seconds=30).stdout
+    [problem] = certificates.parse(output).problems(conf(0), NOW)
+    expected = f"etcd's user cannot enter {closed} (owner root:root, mode 700), so it cannot read pki/a.crt, pki/a.key."
+    assert problem.summary == expected
 
 
 def test_files_about_to_be_issued_are_not_reported() -> None:
     """Both certificates, both keys and the CA bundle are missing."""
     member_files = files(None, None)
-    assert len(member_files.problems(HTTPS, NOW)) == len(CONF)
+    assert len(member_files.problems(HTTPS, NOW)) == len(set(CONF.values()))
     assert member_files.problems(HTTPS, NOW, but=("server", "peer")) == []
     assert all("peer" in one.summary.lower() for one in member_files.problems(HTTPS, NOW, but=("server",)))
 
