@@ -110,6 +110,8 @@ class HostFacts:
     """The revision of a database that has no WAL; 0 if there is none, or if it was never written to."""
     nearby_data: tuple[NearbyData, ...] = ()
     """The data found in `machine.near_by`. It is read only if the configured data directory has no usable data."""
+    left_behind: tuple[NearbyData, ...] = ()
+    """The nearby data that lists this host as a member, and has a higher revision than its healthy member serves."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
     move: Move | None = None

@@ -29,6 +29,13 @@ def is_empty_host(facts: HostFacts) -> bool:
     return not facts.api.is_healthy and (not facts.has_data or (facts.data is not None and facts.data.unwritten))
 
 
+def is_intact_own_copy(facts: HostFacts, data: DataDir) -> bool:
+    """Return whether a host's member could start on this data."""
+    if data.error or data.crash or data.busy:
+        return False
+    return any(m.id == data.node_id and set(m.peer_urls) & set(facts.conf.peer_urls) for m in data.members)
+
+
 def describe_other_data(facts: HostFacts) -> str:
     """Return what was found on a host without member data, in full sentences; empty if nothing was."""
     found = [f"Its database is at revision {facts.db_only_revision}."] if facts.db_only_revision else []
@@ -130,8 +137,7 @@ def _own_copies(reached: Sequence[HostFacts]) -> list[tuple[str, str, DataDir]]:
         (facts.name, copy.folder, copy.data)
         for facts in reached
         for copy in facts.nearby_data
-        if is_empty_host(facts) and not (facts.marker or copy.data.error or copy.data.crash or copy.data.busy)
-        if any(m.id == copy.data.node_id and {*m.peer_urls} & {*facts.conf.peer_urls} for m in copy.data.members)
+        if is_empty_host(facts) and not facts.marker and is_intact_own_copy(facts, copy.data)
     ]
     return sorted(found, key=lambda one: (one[2].last or (0, 0), one[2].revision or 0), reverse=True)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.ending import describe_state
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.diagnosis.hazards.left_behind import describe_data_left_behind
 from requorum.diagnosis.preflight.running import describe_quorum_of, is_in_quorum
 from requorum.diagnosis.preflight.start_failures import describe_unusable_data
 from requorum.diagnosis.restores import find_superseded
@@ -26,7 +27,9 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
     found += [str(problem) for f in healthy for problem in check_data_directory(f)]
     found += [describe_unstarted(one.member) for one in quorum.having(MemberState.NEVER_STARTED)]
     found += quorum.hosts.disagreement.evidence if quorum.hosts.disagreement else ()
-    if not quorum.is_written:
+    if quorum.is_written:
+        found += describe_data_left_behind(healthy)
+    else:
         found.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
     return tuple(found)
 

@@ -16,7 +16,7 @@ from requorum.diagnosis.assessment.histories import has_history
 from requorum.diagnosis.assessment.means import REPLACE
 from requorum.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.diagnosis.assessment.selection import is_loss_accepted
-from requorum.diagnosis.hazards import blockers, deleted_data, misplaced_data
+from requorum.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm, nospace_remedy
 from requorum.diagnosis.preflight.running import check_process, is_in_quorum
@@ -213,6 +213,13 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
 def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse if an unfinished recovery may have forced a host outside the running cluster."""
     return blockers.other_recovery(quorum.hosts.inventory, quorum.hosts.survey, members=quorum.member_hosts)
+
+
+def data_left_behind(quorum: Quorum) -> list[Problem]:
+    """Refuse to call an empty cluster healthy while its hosts have their earlier data in other directories."""
+    if quorum.is_written or quorum.has_marker:
+        return []
+    return left_behind.find_data_left_behind(quorum.hosts.healthy)
 
 
 def members_differ(quorum: Quorum) -> list[Problem]:
@@ -570,6 +577,7 @@ WITH_QUORUM: Sequence[Rule[Quorum]] = (
     named_survivor_not_a_member,
     other_recovery_outside_quorum,
     members_differ,
+    data_left_behind,
 )
 """Applied next. The first objection makes the verdict UNPROVEN."""
 

@@ -16,6 +16,7 @@ from shlex import quote
 from typing import Any, TypeVar
 
 from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
+from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
@@ -169,7 +170,10 @@ class Surveyor:
             located, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())
         )
         found |= reached
-        if not quorum:  # with quorum, old copies do not matter
+        if quorum:
+            serving = [name for name, facts in reached.items() if facts.machine.nearby_data and facts.api.is_healthy]
+            reached |= each(serving, "data", lambda name: self._with_data_left_behind(reached[name]))
+        else:
             nearby = [name for name, facts in reached.items() if facts.machine.nearby_data and is_empty_host(facts)]
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
@@ -426,6 +430,21 @@ class Surveyor:
         return replace(
             facts, nearby_data=near, machine=replace(facts.machine, nearby_data=tuple(one.folder for one in near))
         )
+
+    def _with_data_left_behind(self, facts: HostFacts) -> HostFacts:
+        """Read the nearby data that is ahead of a healthy member. The WAL of an ordinary old copy is not read."""
+        remote = self.remotes[facts.name]
+        ahead = []
+        for path in facts.machine.nearby_data:
+            try:
+                db = read_database(remote, f"{path}/snap", read_db())
+            except (DataError, RemoteError):
+                continue
+            lists_host = any(set(member.peer_urls) & set(facts.conf.peer_urls) for member in db.members)
+            if lists_host and db.revision > revision_of(facts):
+                copy = self._read_nearby(remote, path, ())
+                ahead.append(replace(copy, data=replace(copy.data, db=db)))
+        return replace(facts, left_behind=tuple(ahead))
 
     def _read_nearby(self, remote: Remote, path: str, with_data: Sequence[HostFacts]) -> NearbyData:
         # If the path is a WAL directory that is no longer configured, its database is next to it.

@@ -1,0 +1,53 @@
+"""A cluster that serves from new directories, while its hosts still have the old data."""
+
+from __future__ import annotations
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.machine.nearby_data import NearbyData
+from tests.unit.builders import conf, data, healthy, inventory, survey
+
+
+def diagnose_with(*copies: NearbyData, revision: int = 1, data_dir: str = "/data/etcd") -> Diagnosis:
+    hosts = []
+    for n in range(3):
+        api = healthy(n).api
+        hosts.append(replace(healthy(n), api=replace(api, status=replace(api.status, revision=revision))))
+    hosts[0] = replace(hosts[0], left_behind=copies, conf=conf(0, ETCD_DATA_DIR=data_dir))
+    return diagnose(inventory(), survey(*hosts))
+
+
+def test_the_printed_command_puts_the_newest_copy_in_place_and_deletes_nothing(tmp_path: Path) -> None:
+    for folder in ("member", "old data"):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "db").write_text(folder)
+    copies = (NearbyData("/older", data(0, revision=7)), NearbyData(f"{tmp_path}/old data", data(0)))
+    [problem] = diagnose_with(*copies, data_dir=str(tmp_path)).problems
+    assert "/older (revision 7)" in problem.summary
+    [swap] = [line for line in problem.remedy.splitlines() if "cp -a" in line]
+    subprocess.run(["bash", "-c", swap], check=True)
+    assert sorted(path.read_text() for path in tmp_path.glob("*/db")) == ["member", "old data", "old data"]
+    assert (tmp_path / "member/db").read_text() == "old data"
+
+    (tmp_path / "member/db").write_text("later writes")
+    subprocess.run(["bash", "-c", swap], check=False)
+    assert (tmp_path / "member/db").read_text() == "later writes"
+
+
+@pytest.mark.parametrize("copy", [data(1), data(0, error="its WAL is damaged")], ids=["another member's", "damaged"])
+def test_data_that_cannot_start_is_named_but_not_copied(copy: DataDir) -> None:
+    [problem] = diagnose_with(NearbyData("/old", copy)).problems
+    assert problem.code == "data-left-behind"
+    assert "cp -a" not in problem.remedy
+
+
+def test_a_cluster_that_was_written_to_gets_a_warning() -> None:
+    diagnosis = diagnose_with(NearbyData("/old", data(0)), revision=3)
+    assert (diagnosis.verdict, diagnosis.problems) == (Verdict.HEALTHY, ())
+    assert any("/old (revision 50)" in line for line in diagnosis.proof)
