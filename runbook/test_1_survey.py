@@ -35,7 +35,7 @@ from requorum.api import (
 )
 
 
-@step(10, "Check the verdict", on=Role.CONTROL_NODE, when=ALWAYS, read_only=True)
+@step(10, "Check the verdict", on=Role.CONTROL_NODE, when=ALWAYS, read_only=True, needs_login=False)
 def test_verdict(cluster: Cluster, authority: Authority) -> None:
     """Stop unless the facts from all hosts establish a verdict under which it is safe to continue."""
     diagnosis = cluster.diagnosis
@@ -51,7 +51,15 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
         note_each(authority.missing_ca_notes)
 
 
-@step(12, "Check that the host can be changed", on=Role.AFFECTED, when=ACTS, parallel=True, read_only=True)
+@step(
+    12,
+    "Check that the host can be changed",
+    on=Role.AFFECTED,
+    when=ACTS,
+    parallel=True,
+    read_only=True,
+    needs_login=False,
+)
 def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     """Check root access, programs, the service, room for the backup, and that etcd has not been forced manually.
 

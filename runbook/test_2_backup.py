@@ -35,7 +35,9 @@ from requorum.api import (
 )
 
 
-@step(20, "Write the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True, survivor_first=True)
+@step(
+    20, "Write the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True, survivor_first=True, needs_login=False
+)
 def test_write_marker(host: Host, cluster: Cluster) -> None:
     """The marker records the host's original state, so that any control node can resume or abort the recovery.
 
@@ -53,7 +55,7 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
             verify_version(host, cluster)
 
 
-@step(21, "Back up the configuration", on=Role.AFFECTED, when=ACTS, parallel=True)
+@step(21, "Back up the configuration", on=Role.AFFECTED, when=ACTS, parallel=True, needs_login=False)
 def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
     """Each member has its own settings and certificates. Copy all of them, and fetch the copy to the control node."""
     backup = cluster.backup.configuration

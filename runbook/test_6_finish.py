@@ -44,7 +44,7 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
         assert {url for _, url in host.etcd.conf.initial_cluster} == peer_urls
 
 
-@step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
+@step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True, needs_login=False)
 def test_verify_member(host: Host, cluster: Cluster) -> None:
     """The member must accept writes, start at boot, and have neither a fence nor --force-new-cluster."""
     with action("remove any leftover fence or --force-new-cluster, and enable etcd at boot") as executor:
@@ -59,6 +59,8 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))
         note_each([boot_state_note(facts)])
+    if cluster.diagnosis.lacks_login:
+        return
     with postcondition("the member accepts writes and serves reads"):
         wait_until_writable(host.etcd)
     if cluster.run.auth_enabled:
@@ -98,7 +100,7 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
         note_each(upgrade_notes(cluster.run.current_diagnosis, cluster.run.reached.values()), topic="manual-task")
 
 
-@step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=FROM_SURVIVOR)
+@step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=FROM_SURVIVOR, needs_login=False)
 def test_finish_fetches(cluster: Cluster) -> None:
     """The markers stay until every backup is on the control node, so a rerun fetches what an interrupted run could not."""
     with action(
@@ -112,7 +114,7 @@ def test_finish_fetches(cluster: Cluster) -> None:
         require(check_fetched(cluster.run))
 
 
-@step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True)
+@step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True, needs_login=False)
 def test_remove_marker(host: Host, cluster: Cluster) -> None:
     """Nothing is pending on this host any more."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:

@@ -61,7 +61,15 @@ def start_once(roles: Roles) -> set[str]:
     return set(roles.hosts(Role.CONTROL_NODE)) if roles.diagnosis.to_start else set()
 
 
-@step(13.5, "Check that the member can reach its peers", on=stopped_members, when=QUORUM, parallel=True, read_only=True)
+@step(
+    13.5,
+    "Check that the member can reach its peers",
+    on=stopped_members,
+    when=QUORUM,
+    parallel=True,
+    read_only=True,
+    needs_login=False,
+)
 def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
     """The diagnosis has checked the binary, the disk, the ports and the certificates."""
     with precondition("the host can reach the peer port of every other member"):
@@ -70,7 +78,7 @@ def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
             require(Starter(cluster).check_network() or blocked)
 
 
-@step(24.5, "Back up the data before the start", on=copied_members, when=QUORUM, parallel=True)
+@step(24.5, "Back up the data before the start", on=copied_members, when=QUORUM, parallel=True, needs_login=False)
 def test_back_up_before_start(host: Host, cluster: Cluster) -> None:
     """The copy keeps the owners and modes, and any WAL entries that a new leader overwrites."""
     with action("copy the data directory and have the copy fetched", otherwise=COPY_ADVICE) as executor:
@@ -80,7 +88,9 @@ def test_back_up_before_start(host: Host, cluster: Cluster) -> None:
         record_backup(cluster.backup.data(host.facts), None, "the data before the start")
 
 
-@step(30.7, "Correct the owner and mode of the data", on=wrong_owner, when=FROM_SURVIVOR, parallel=True)
+@step(
+    30.7, "Correct the owner and mode of the data", on=wrong_owner, when=FROM_SURVIVOR, parallel=True, needs_login=False
+)
 def test_correct_owner(host: Host) -> None:
     """An etcd that keeps failing is stopped first. Otherwise it would start by itself, before its turn."""
     with action("stop a failing etcd, and give its data to its user") as executor:
@@ -91,7 +101,7 @@ def test_correct_owner(host: Host) -> None:
         require(check_ownership(host.etcd.read_facts("machine")))
 
 
-@step(30.8, "Start the stopped members", on=start_once, when=QUORUM)
+@step(30.8, "Start the stopped members", on=start_once, when=QUORUM, needs_login=False)
 def test_start_members(cluster: Cluster) -> None:
     """The member with the newest WAL starts first. A voter without data is fenced, because it would elect anyone.
 
@@ -107,6 +117,8 @@ def test_start_members(cluster: Cluster) -> None:
     with action("start or restart etcd on one host after another, and wait until each member serves") as executor:
         require(starter.start_in_order(executor))
         require(starter.await_quorum(executor))
+    if found.lacks_login:
+        return
     with postcondition("every started member serves a linearizable read"):
         for etcd in starter.members:
             wait_until_healthy(etcd)

@@ -10,7 +10,7 @@ from requorum.changes.service import api_from_data, started
 from requorum.changes.start_log import WATCH_LOG
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
-from requorum.facts.shell import PROBE
+from requorum.facts.state.login import HAS_QUORUM
 
 EXITED = "requorum: etcd has exited"
 """The line that ends the reason for which `AwaitMember` has failed, unless it only timed out."""
@@ -92,8 +92,9 @@ class AwaitMember(Change):
         return "wait until etcd serves a linearizable read" if self.serves else "wait until etcd keeps running"
 
     def test(self) -> str:
-        read = f"etcd_lives && PATIENCE=2s ctl get --consistency=l {PROBE} > /dev/null 2>&1"
-        return f"{IS_RUNNING}\n{read if self.serves else f'etcd_lives {_STABLE_SECONDS}'}"
+        if self.serves:
+            return f"{IS_RUNNING}{HAS_QUORUM}etcd_lives && has_quorum"
+        return f"{IS_RUNNING}\netcd_lives {_STABLE_SECONDS}"
 
     def act(self) -> str:
         return f"""{WATCH_LOG}log_since={self.since} seen=$SECONDS end=$((SECONDS + {int(self.patience)}))

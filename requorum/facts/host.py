@@ -130,6 +130,8 @@ class HostFacts:
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
     agreement: Agreement | None = None
     """The healthy members that have the same data as this one; None if they were not compared."""
+    serves_others: bool = False
+    """Its member denies Requorum's requests, but is part of a quorum."""
     may_start: bool = False
     """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
     is_disturbed: bool = False

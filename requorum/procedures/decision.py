@@ -20,6 +20,7 @@ from requorum.engine.backups.fetch import check_reports_location
 from requorum.engine.run import Login, Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.problems import Problem
+from requorum.procedures import without_login
 from requorum.procedures.joiners import leave_out_unfit
 from requorum.procedures.outlook import add_decisions, look_ahead
 from requorum.procedures.registry import FOLLOW_UPS, Procedures, means_of, repairable_faults, unknown_repairs
@@ -30,7 +31,9 @@ def give_verdict(run: Run) -> Diagnosis:
     """Return the verdict, the roles and the repairs. This is repeated for each survey until the cluster has settled."""
     run = run.with_diagnosis(None)
     procedures = Procedures(run).all
-    ordinary = cache(lambda: diagnose(run.inventory, run.survey, means=means_of(run)))
+    ordinary = cache(
+        lambda: without_login.diagnose_start(run) or diagnose(run.inventory, run.survey, means=means_of(run))
+    )
     found = next(filter(None, (procedure.judge(ordinary) for procedure in procedures)), None) or ordinary()
     for procedure in procedures:
         found = procedure.knowing(found).diagnose(found)
@@ -53,6 +56,10 @@ def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis
 def _complete(run: Run, verdict: Diagnosis) -> tuple[Diagnosis, list[Problem]]:
     """Return a verdict with what the login check, the platforms and the procedures add, and the failed logins."""
     auth_enabled, denials = _check_login(run.with_diagnosis(verdict))
+    denials = without_login.complete_denials(run, verdict, denials)
+    verdict = replace(verdict, lacks_login=without_login.can_do_without(run, verdict, denials))
+    if verdict.lacks_login:
+        denials = []
     found = verdict.with_plan(Login(auth_enabled)).refused(denials, first=True)
     for platform in run.platforms:
         found = platform.amend_diagnosis(run.with_diagnosis(found), found)

@@ -120,6 +120,20 @@ def test_authentication_is_refused_without_credentials(lab3: Lab) -> None:
 
 
 @pytest.mark.full
+@pytest.mark.parametrize(("stopped", "verdict"), [(["etcd-2"], "degraded"), (LOST, "restartable")])
+def test_stopped_members_are_started_without_credentials(lab3: Lab, stopped: list[str], verdict: str) -> None:
+    enable_auth(lab3)
+    before = lab3.etcdctl(SURVIVOR, "--user", ROOT, "member", "list").stdout
+    lab3.break_hosts(stopped, "stopped")
+    says = ["3 of 3 members", "could not test a write"]
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict=verdict, says=says)
+    for host in lab3.hosts:
+        lab3.etcdctl(host, "--user", ROOT, "put", "after", "x")
+        assert lab3.etcdctl(host, "--user", ROOT, "member", "list").stdout == before
+    assert left_behind(lab3) == []
+
+
+@pytest.mark.full
 def test_lost_quorum_with_a_password(labs: Labs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """With uncommitted writes, v2 authentication, sudo and workers. Wrong credentials are tried first."""
     lab = labs(user="ops", v2=True)

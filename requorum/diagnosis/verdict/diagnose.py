@@ -122,6 +122,8 @@ class Diagnosis:
     """The repairs that the run makes or rolls back."""
     to_start: tuple[str, ...] = ()
     """The stopped members that keep their data, in the order of their starts. Without quorum they are in `members`."""
+    lacks_login: bool = False
+    """etcd requires a login, and the run has none. It only starts members."""
     plans: tuple[object, ...] = ()
     """What the procedures have found and decided: at most one value of each type. See `plan`."""
 

@@ -44,10 +44,11 @@ def ask_process(remote: Remote, facts: HostFacts) -> RunningEtcd | None:
 
 def should_have_leader(reached: Collection[HostFacts]) -> bool:
     """Return whether a member runs without serving, although there is a quorum or enough members run for one."""
-    if any(facts.data and facts.data.busy for facts in reached):  # Without a leader, etcd has nothing to write.
+    suspects = [facts for facts in reached if not facts.serves_others]
+    if any(facts.data and facts.data.busy for facts in suspects):  # Without a leader, etcd has nothing to write.
         return True
-    waiting = [f.data for f in reached if f.data and not lacks_usable_data(f) and not is_stopped(f)]
-    has_quorum = any(facts.api.is_healthy for facts in reached)
+    waiting = [f.data for f in suspects if f.data and not lacks_usable_data(f) and not is_stopped(f)]
+    has_quorum = any(facts.api.is_healthy or facts.serves_others for facts in reached)
     return any(has_quorum or len(waiting) >= quorum_of(len(voters_of(data.members))) for data in waiting)
 
 

@@ -25,6 +25,7 @@ from requorum.engine.survey.discovery import ForeignEtcdError, Hints, discover
 from requorum.engine.survey.histories import find_unrelated, have_common_record, read_histories
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
+from requorum.engine.survey.without_login import probe_quorum
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.storage.backend import Db, read_db
@@ -214,6 +215,8 @@ class Surveyor:
             return found
         facts = without_foreign_response(found)
         self._readers.begin(name, "data")
+        if facts.api.denied:
+            facts = probe_quorum(self.remotes[name], facts)
         if self._skips_writes(facts):
             facts = replace(facts, api=replace(facts.api, linear=False, error="it serves reads, but applies no write"))
         if _is_unhealthy_member(facts):

@@ -77,7 +77,7 @@ wait
 API_AND_HEALTH_COMMAND = f"with_health=yes\n{API_COMMAND}"
 """Also runs `endpoint health`. Its output is only shown to the operator, and no decision depends on it."""
 
-_AUTH_ERRORS = ("permission denied", "user name not found", "user name is empty", "authentication failed")
+AUTH_ERRORS = ("permission denied", "user name not found", "user name is empty", "authentication failed")
 """etcd's errors (api/v3rpc/rpctypes) when authentication is enabled."""
 
 LEARNER_REFUSAL = "not supported for learner"
@@ -170,7 +170,7 @@ class Api:
 
 def denial_in(errors: str) -> str:
     """Return the last line of etcdctl's error output in which etcd denies access; empty if there is none."""
-    return next((line for line in reversed(errors.splitlines()) if any(text in line for text in _AUTH_ERRORS)), "")
+    return next((line for line in reversed(errors.splitlines()) if any(text in line for text in AUTH_ERRORS)), "")
 
 
 def hash_command(revision: int, *, seconds: int = 60, or_current: bool = True) -> str:

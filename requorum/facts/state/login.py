@@ -10,7 +10,8 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from requorum.facts.pki.certificates import missing_usages
-from requorum.facts.shell import CTL
+from requorum.facts.shell import CTL, PROBE
+from requorum.facts.state.api import AUTH_ERRORS
 
 CERTIFICATE_COMMAND = (
     "#: the client certificate\n"
@@ -34,6 +35,18 @@ if output=$(ctl get requorum/probe 2>&1); then echo no
 elif [[ $output == *'authentication failed'* ]]; then echo yes
 else echo "$output" >&2; exit 1; fi
 """
+)
+
+HAS_QUORUM = f"""
+has_quorum() {{
+  local error denial={shlex.quote("|".join(AUTH_ERRORS))}
+  error=$(PATIENCE=2s ctl get --consistency=l {PROBE} 2>&1 > /dev/null) || [[ $error == *etcdserver:* && $error =~ $denial ]]
+}}
+"""
+"""Shell: `has_quorum` succeeds if etcd serves or denies a linearizable read. It does neither without quorum. Needs `CTL`."""
+
+QUORUM_COMMAND = (
+    f"#: whether the member has quorum\n{CTL}{HAS_QUORUM}has_quorum || exit 1\nctl member list -w json || true"
 )
 
 ROOT_COMMAND = f"#: a request that needs the role root\n{CTL}ctl user list > /dev/null"

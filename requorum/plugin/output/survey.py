@@ -158,7 +158,7 @@ def _etcd_state(facts: HostFacts) -> str:
         return "learner"
     if facts.api.is_healthy:
         return "healthy"
-    if is_in_quorum(facts):
+    if is_in_quorum(facts) or facts.serves_others:
         return "in quorum"
     if facts.processes:
         return "unhealthy"

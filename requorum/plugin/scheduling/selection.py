@@ -29,6 +29,8 @@ def targets(run: Run, step: Step) -> list[object]:
     """Return the parameters of a step's `target` fixture: host names, some of them marked as skipped."""
     if run.checks_readiness:
         return [*readiness.hosts(run, step)]
+    if step.needs_login and run.current_diagnosis.lacks_login:
+        return []
     applies = Procedures(run).leading.selects(step.when)
     if run.mode != "checks":
         return [*run.hosts(step.on)] if applies and (run.acts or step.on == Role.CONTROL_NODE) else []

@@ -165,7 +165,7 @@ def parametrize(metafunc: pytest.Metafunc, run: Run) -> None:
     if run.mode == "preconditions" and is_plain_test(metafunc.definition):
         hosts = run.hosts(step.on)
     elif run.acts or run.mode in ("checks", "preconditions"):
-        hosts = selection.targets(run, step)
+        hosts = selection.targets(run, replace(step, needs_login=False))
     else:  # nothing was confirmed, so not even a step on the control node may run
         hosts = ()
     hosts = hosts or (NOWHERE,)

@@ -67,6 +67,7 @@ class Step:
     survivor_first: bool = False
     stage: str = ""
     read_only: bool = False
+    needs_login: bool = True
 
 
 @dataclass(frozen=True)
@@ -98,6 +99,7 @@ def step(
     survivor_first: bool = False,
     stage: str = "",
     read_only: bool = False,
+    needs_login: bool = True,
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
@@ -116,6 +118,7 @@ def step(
         survivor_first: finish on the survivor before starting on the other hosts.
         stage: its heading in the report, for a shipped step outside the numbered files that may be the first of a stage.
         read_only: a shipped step that changes nothing, so it may run before the confirmation. Annotate its fixtures.
+        needs_login: leave this shipped step out of a run that starts members without etcd's credentials.
 
     Example:
         @step("Notify the team", before="force_new_cluster")
@@ -132,7 +135,17 @@ def step(
         setattr(function, DECLARATION, declared)
         if position is not None and title is not None and on is not None and isinstance(when, Collection):
             definition = Step(
-                position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first, stage, read_only
+                position,
+                title,
+                on,
+                frozenset(when),
+                parallel,
+                destructive,
+                blocks,
+                survivor_first,
+                stage,
+                read_only,
+                needs_login,
             )
             setattr(function, ATTRIBUTE, definition)
         return function

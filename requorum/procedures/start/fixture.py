@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum import operations
+from requorum import invocation, operations
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.changes.restart import EXITED
 from requorum.diagnosis.preflight.hosts import check_not_forced
 from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem
 from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.roles import Role
 from requorum.engine.survey.leaderless import probe_members
+from requorum.engine.survey.without_login import probe_quorum
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 from requorum.procedures.start.operations import await_member, record_exit
@@ -91,6 +93,9 @@ class Starter:
         """Return why running members do not serve. Without an outside cause, record that starting them has not helped."""
         hosts = self._probe()
         failed = [facts for facts in hosts if not facts.api.is_healthy]
+        if self._cluster.diagnosis.lacks_login:
+            without_quorum = self.find_members_without_quorum()
+            failed = [facts for facts in failed if facts.name in without_quorum]
         if causes := [*check_running(failed, hosts), *(cause for facts in failed for cause in check_process(facts))]:
             return causes
         started = [facts for facts in failed if facts.name in self._started_at]
@@ -136,3 +141,17 @@ class Starter:
             return []
         summary = "The cluster has quorum again, but its member list is not the one that was read from disk."
         return [Problem("verdict-changed", "", summary, "Rerun to see the new plan and to confirm it.")]
+
+    def find_members_without_quorum(self) -> list[str]:
+        """Return the members that are not part of a quorum. This needs no login."""
+        run = self._cluster.run
+        names = run.hosts(Role.FINAL_MEMBERS)
+        return [name for name in names if not probe_quorum(run.remotes[name], run.reached[name]).serves_others]
+
+    def describe_unverified(self) -> str:
+        """Return what a run without a login leaves to the operator."""
+        return (
+            "The members have quorum. Without a login, Requorum could not test a write, compare their data or save a "
+            "snapshot. Check that your applications work. Once you have root's credentials, "
+            f"add etcd.auth to the inventory and run:\n  {invocation.command('checks')}"
+        )

@@ -26,6 +26,11 @@ from requorum.procedures.consequences import about
 from requorum.procedures.repair import Repair
 from requorum.procedures.start.trial import try_copies
 
+_WITHOUT_LOGIN = (
+    "etcd authentication is enabled, and the inventory has no etcd.auth. The run will verify the quorum. "
+    "It cannot test a write, compare the members' data or save a snapshot."
+)
+
 
 def with_wrong_owner(found: Diagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the hosts on which etcd is to continue with data that its user cannot open."""
@@ -100,6 +105,8 @@ class StartRepair(Repair):
         yield from about(self._wrong_owners, "Owner", "The data will be given to etcd's user, to read and write.")
         yield from about(self._hung, "Hung", "etcd does not respond and makes no progress. It will be killed.")
         yield from about(self._stopped, "Start", self.describe())
+        if self.run.current_diagnosis.lacks_login:
+            yield "No login", _WITHOUT_LOGIN
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         yield "", "An abort leaves corrected owners and started members as they are."

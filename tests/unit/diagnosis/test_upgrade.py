@@ -37,6 +37,9 @@ def test_only_a_recovery_with_joins_warns() -> None:
 
 @pytest.mark.parametrize(("listed", "warns"), [((0,), False), ((0, 1), False), ((0, 2), True)])
 def test_a_resumed_run_warns_only_if_a_member_was_added(listed: tuple[int, ...], warns: bool) -> None:
-    marker = replace(recovery_marker(0), members=tuple(map(line_of, members(0, 1))))
+    marker = replace(
+        recovery_marker(0),
+        members=tuple(line_of(member.id, member.peer_urls, learner=False) for member in members(0, 1)),
+    )
     host = replace(healthy(0, members(*listed), marker=marker), machine=machine(0, etcd_version="3.5.16"))
     assert bool(upgrade_notes(Diagnosis(Verdict.UNFINISHED, proof=()), [host])) == warns

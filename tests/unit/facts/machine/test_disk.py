@@ -21,7 +21,7 @@ from requorum.facts.machine import disk
     ],
 )
 def test_disk_without_free_blocks_or_inodes_is_full(line: str, full: bool) -> None:
-    assert disk.parse(f"{line}\n9000 4096 10 10 /etc\n") == (["/backup"] if full else [])
+    assert disk.parse(f"{line}\n9000 4096 100 100 /etc\n") == (["/backup"] if full else [])
 
 
 def test_path_may_contain_spaces() -> None:
