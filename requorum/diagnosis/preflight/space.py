@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from requorum.audit.text import plural, size
 from requorum.diagnosis.wording import lines
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import MIN_FREE_BYTES, MIN_FREE_INODES, Room
+from requorum.facts.machine.disk import FULL_DISK_ERRORS, MIN_FREE_BYTES, MIN_FREE_INODES, Room
 from requorum.problems import Problem
 
 SEGMENT = 64 << 20
@@ -98,9 +98,15 @@ def check_not_full(facts: HostFacts) -> list[Problem]:
     uses = {"data": working_space(facts), "wal": Use("wal", 2 * SEGMENT, "the next WAL segments")}
     problems = []
     for kind, place in _find_places(facts).items():
-        if place.room.is_full:
+        if place.room.is_full or _has_run_out_of_space(facts):
             problems += check_room("data-no-space", place, max(uses[kind].size, MIN_FREE_BYTES), uses[kind].what)
     return problems
+
+
+def _has_run_out_of_space(facts: HostFacts) -> bool:
+    """Return whether etcd has ended for lack of space. It allocates many megabytes at once, so some can still be free."""
+    errors = "\n".join(facts.ending.errors) if facts.ending else ""
+    return any(message in errors for message in FULL_DISK_ERRORS)
 
 
 def _find_places(facts: HostFacts) -> dict[str, Place]:

@@ -11,6 +11,7 @@ from requorum.diagnosis.preflight.stopped import check_startable
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.disk import Room
 from requorum.facts.machine.requirements import Disk, Provisions
+from requorum.facts.state.ending import Ending
 from requorum.procedures.backup.rules import check_host_space
 from tests.unit.builders import inventory, stopped
 
@@ -67,3 +68,11 @@ def test_disk_must_grow_if_too_little_can_be_freed(used: int, entries: tuple[str
 def test_the_advised_amount_is_enough_for_the_recovery() -> None:
     enlarged = host(Room(310 * MB))
     assert check_startable(enlarged) + check_backup_space(enlarged, may_have_tail=False) == []
+
+
+@pytest.mark.parametrize(("free", "codes"), [(40, ["data-no-space"]), (400, [])])
+def test_etcd_can_run_out_of_space_before_the_disk_is_full(free: int, codes: list[str]) -> None:
+    facts = host(Room(free * MB))
+    assert check_startable(facts) == []
+    ended = replace(facts, ending=Ending(errors=("failed to preallocate space: no space left on device",)))
+    assert [problem.code for problem in check_startable(ended)] == codes
