@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
 
-from requorum.diagnosis.wording import command, lines
+from requorum.diagnosis.wording import command, lines, read_only_advice
 from requorum.facts.host import HostFacts
 from requorum.facts.state.ending import NO_FILES, Ending
 
@@ -114,10 +113,7 @@ def _find_denials(facts: HostFacts, end: Ending) -> Iterator[Cause]:
         yield Cause("access", summary, "Give etcd's user access with chown or chmod. If it has access, check SELinux.")
     is_data_affected = not {facts.conf.data_dir, facts.conf.wal_dir}.isdisjoint(facts.machine.unwritable)
     for mount in facts.machine.read_only if is_data_affected else ():
-        remedy = (
-            f"Check `dmesg` for errors of that disk. If it is sound, run:\n  mount -o remount,rw {shlex.quote(mount)}"
-        )
-        yield Cause("read-only", f"The file system at {mount} is read-only.", remedy)
+        yield Cause("read-only", f"The file system at {mount} is read-only.", read_only_advice([mount]))
 
 
 def _mebibytes(size: int) -> str:

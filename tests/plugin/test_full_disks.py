@@ -10,7 +10,7 @@ from threading import Barrier
 
 import pytest
 
-from requorum.api import postcondition, precondition
+from requorum.api import Problem, postcondition, precondition, require
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import PhaseEnded
 from requorum.engine.run import Run
@@ -46,7 +46,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     found = Run("recovery", load(file), tmp_path, "run", "op@here", os.getpid(), ())
     monkeypatch.setattr(full_disks, "_paths", lambda run: {"a": ["/backup"], "b": ["/backup", "/etc"]})
     both = Barrier(2)
-    outputs = {"a": "9000 4096 9 9 /backup\n", "b": "0 4096 9 9 /backup\n0 4096 9 9 /etc\n"}
+    outputs = {"a": "9000 4096 99 99 /backup\n", "b": "0 4096 99 99 /backup\n0 4096 99 99 /etc\n"}
     found.remotes = {name: Host(text, both) for name, text in outputs.items()}  # type: ignore[misc]
     return found
 
@@ -69,7 +69,7 @@ def test_disks_with_free_space_are_not_mentioned(run: Run, monkeypatch: pytest.M
 
 def test_the_disk_of_the_reports_is_checked_too(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(full_disks, "_paths", lambda run: {})
-    monkeypatch.setattr(disk, "measure_locally", lambda directory: disk.Room(0))
+    monkeypatch.setattr(full_disks, "measure_locally", lambda directory: disk.Room(0))
     assert full_disks.find(run, "a", "x").found == f"The disk for {run.folder} on {CONTROL_NODE_LABEL} is full."
 
 
@@ -133,3 +133,13 @@ def test_an_unwritable_journal_does_not_hide_the_failure(
     block = failed.block("This run made 3 changes.")
     assert ("the journal is writable" if passes else "it does not") in block
     assert all(label in block for label in ("expected:", "changed:", "next:"))
+
+
+def test_a_refusal_for_lack_of_space_keeps_its_own_advice(run: Run) -> None:
+    set_current_step(StepContext(run, "test_x[b]", "b"))
+    try:
+        with pytest.raises(StepFailedError) as failed, postcondition("there is room"):
+            require([Problem("data-no-space", "b", "It is full.", "Enlarge it.")])
+    finally:
+        set_current_step(None)
+    assert failed.value.failure.advice == "Enlarge it."

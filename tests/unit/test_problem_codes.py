@@ -15,7 +15,7 @@ TESTS = Path(__file__).parents[1]
 KINDS = {code: split_kinds(entry)[0] for code, entry in read_explanations().items()}
 COMMANDS = {"invocation.command", "invocation.again", "restore_command", "resume_command", "salvage_command"}
 COMMANDS |= {"self.advise_finishing"}
-MAKERS = {"Problem": False, "refusal": False, "ask_for_salvage": True}
+MAKERS = {"Problem": False, "refusal": False, "check_room": False, "ask_for_salvage": True}
 """What takes a code and returns a problem, and whether that always has flags."""
 FROM_SEARCH = {"no-usable-data"}
 """The search for snapshots adds the command. test_the_refusal_says_where_nothing_was_found checks that."""
@@ -56,7 +56,9 @@ def offers_in(source: str) -> set[tuple[str, str]]:
 @pytest.fixture(scope="module")
 def offers() -> set[tuple[str, str]]:
     sources = (path.read_text(encoding="utf-8") for path in SOURCE)
-    return {offer for source in sources if "Problem(" in source or "refusal(" in source for offer in offers_in(source)}
+    return {
+        offer for source in sources if any(f"{maker}(" in source for maker in MAKERS) for offer in offers_in(source)
+    }
 
 
 def test_every_entry_has_a_kind_that_the_page_defines() -> None:

@@ -5,26 +5,26 @@ Invariant: the advice deletes nothing and leaves the old data where it is. A rec
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from shlex import quote
 
 from requorum import invocation
 from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.hazards.misplaced_data import is_intact_own_copy
-from requorum.diagnosis.wording import command, lines
+from requorum.diagnosis.wording import command, lines, names_of
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.nearby_data import NearbyData
 from requorum.facts.machine.system import COPY_PREFIX
 from requorum.problems import Problem
 
 
-def find_data_left_behind(hosts: Iterable[HostFacts]) -> list[Problem]:
+def find_data_left_behind(hosts: Sequence[HostFacts]) -> list[Problem]:
     """Return the members of an empty cluster whose hosts still have their earlier data."""
-    return [
-        Problem("data-left-behind", facts.name, _describe(facts), _advise_return(facts))
-        for facts in hosts
-        if facts.left_behind
-    ]
+    affected = [facts for facts in hosts if facts.left_behind]
+    if not affected:
+        return []
+    remedy = lines(_advise_return(hosts, affected), "If the cluster is meant to be empty, write any key to it instead.")
+    return [Problem("data-left-behind", facts.name, _describe(facts), remedy) for facts in affected]
 
 
 def describe_data_left_behind(hosts: Iterable[HostFacts]) -> list[str]:
@@ -40,22 +40,43 @@ def _describe(facts: HostFacts) -> str:
     return f"etcd serves {store} from {facts.conf.data_dir}, but there is more data in {copies}."
 
 
-def _extent(copy: NearbyData) -> tuple[int, tuple[int, int]]:
-    return copy.data.revision or 0, copy.data.last or (0, 0)
-
-
-def _advise_return(facts: HostFacts) -> str:
-    newest = max(facts.left_behind, key=_extent)
-    keep_empty = "If the cluster is meant to be empty, write any key to it instead."
-    if facts.conf.own_wal_dir or not is_intact_own_copy(facts, newest.data):
+def _advise_return(hosts: Sequence[HostFacts], affected: Sequence[HostFacts]) -> str:
+    """Return one remedy for all hosts, because each step must finish everywhere before the next."""
+    if unfit := [facts for facts in affected if not _can_copy_back(facts)]:
         return lines(
-            f"Copying {newest.folder} back is not enough to start this member.",
+            f"On {names_of(unfit)}, copying that data back is not enough to start the member.",
             "If `data-dir` or `wal-dir` was changed, stop etcd on every host, put the old values back, and rerun.",
             f"Otherwise, `{invocation.subcommand('salvage')}` can make a snapshot from those files.",
-            keep_empty,
         )
-    # This name tells the next run that the data is a copy, which may be an old one.
+    return lines(
+        "To return to that data, first stop etcd everywhere.",
+        *_list_commands(hosts, lambda facts: facts.advisor.keep_stopped_command(facts)),
+        "When all members have stopped, copy the data into place. This deletes nothing.",
+        *_list_commands(affected, _copy_command),
+        "Then let Requorum start the members:",
+        command(invocation.command("recovery")),
+    )
+
+
+def _list_commands(hosts: Iterable[HostFacts], command_for: Callable[[HostFacts], str]) -> list[str]:
+    hosts_by_command: dict[str, list[HostFacts]] = {}
+    for facts in hosts:
+        hosts_by_command.setdefault(command_for(facts), []).append(facts)
+    return [lines(f"On {names_of(same)}:", command(text)) for text, same in hosts_by_command.items()]
+
+
+def _newest_copy(facts: HostFacts) -> NearbyData:
+    return max(facts.left_behind, key=lambda copy: (copy.data.revision or 0, copy.data.last or (0, 0)))
+
+
+def _can_copy_back(facts: HostFacts) -> bool:
+    return not facts.conf.own_wal_dir and is_intact_own_copy(facts, _newest_copy(facts).data)
+
+
+def _copy_command(facts: HostFacts) -> str:
+    newest = _newest_copy(facts)
     _, last_index = newest.data.last or (0, 0)
+    # This name tells the next run that the data is a copy, which may be an old one.
     aside = f"{COPY_PREFIX}{last_index}-manual"
     steps = (
         f"cd {quote(facts.conf.data_dir)}",
@@ -63,12 +84,4 @@ def _advise_return(facts: HostFacts) -> str:
         f"mv -T member {aside}",
         "mv -T member.copy member",
     )
-    return lines(
-        "To return to that data, first stop etcd on every host of the cluster:",
-        command(facts.advisor.keep_stopped_command(facts)),
-        "When all have stopped, copy the data into place on each host. This deletes nothing:",
-        command(" && ".join(steps)),
-        "Then let Requorum start the members:",
-        command(invocation.command("recovery")),
-        keep_empty,
-    )
+    return " && ".join(steps)

@@ -19,8 +19,9 @@ from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.backups.fetch import fetch_later
 from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.local_disk import measure_locally
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import Room, measure_locally
+from requorum.facts.machine.disk import Room
 from requorum.operations.backup import save_snapshot, snapshot_copy
 
 SMALLEST_BYTES = 32 << 20

@@ -28,10 +28,10 @@ from requorum.changes.fetch import Downloads, FetchCancelledError, FetchTree
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.local_disk import measure_locally
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import measure_locally
 from requorum.operations.backup import BackupPaths, Copy, data_copies
 from requorum.parsing.backup_names import SUMS
 from requorum.problems import Problem

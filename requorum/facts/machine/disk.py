@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-import shutil
 from collections.abc import Iterable
 from dataclasses import dataclass
-from pathlib import Path
 
 MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
@@ -62,12 +59,6 @@ class Room:
     @property
     def is_full(self) -> bool:
         return not self.has_space_for(MIN_FREE_BYTES)
-
-
-def measure_locally(directory: Path | str) -> Room:
-    """Return the room in a directory of the control node. Raises OSError."""
-    stats = os.statvfs(directory)
-    return Room.from_counts(shutil.disk_usage(directory).free, stats.f_files, stats.f_favail)
 
 
 def command(paths: Iterable[str]) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from posixpath import dirname
 
 from requorum.audit.journal.file import JournalError
+from requorum.engine.local_disk import measure_locally
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.machine import disk
@@ -35,7 +36,7 @@ def find(run: Run, host: str, error_text: str) -> FullDisks:
     paths = _paths(run)
     results = read_each(paths, lambda name: _full_paths(run, name, paths[name]))
     full = {name: result for name, result in results.items() if result}
-    if disk.measure_locally(run.folder).is_full:
+    if measure_locally(run.folder).is_full:
         full[CONTROL_NODE_LABEL] = [str(run.folder)]
     if full:
         lines = [f"The disk for {', '.join(result)} on {name} is full." for name, result in full.items()]

@@ -283,6 +283,8 @@ def _with_logged_errors(failure: Failure, run: Run) -> Failure:
 
 def _with_full_disks(failure: Failure, run: Run) -> Failure:
     """Add any full disks to a failure. Freeing space becomes the first thing to do."""
+    if {"data-no-space", "backup-no-space"} & set(failure.codes):  # These say more precisely what is missing.
+        return failure
     full = full_disks.find(run, failure.host, failure.found)
     details, next_steps = unique([*failure.details, full.found]), unique([full.advice, *failure.next_steps])
     return replace(failure, details=details, next_steps=next_steps)

@@ -26,10 +26,10 @@ from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis.preflight import authentication
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm
 from requorum.diagnosis.preflight.space import Place, check_room
+from requorum.engine.local_disk import measure_locally
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
-from requorum.facts.machine.disk import measure_locally
 from requorum.facts.shell import CTL
 from requorum.facts.state.api import denial_in
 from requorum.facts.state.v2_api import CTL2

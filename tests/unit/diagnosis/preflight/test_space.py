@@ -74,5 +74,5 @@ def test_the_advised_amount_is_enough_for_the_recovery() -> None:
 def test_etcd_can_run_out_of_space_before_the_disk_is_full(free: int, codes: list[str]) -> None:
     facts = host(Room(free * MB))
     assert check_startable(facts) == []
-    ended = replace(facts, ending=Ending(errors=("failed to preallocate space: no space left on device",)))
+    ended = replace(facts, ending=Ending(at=0, errors=("failed to preallocate space: no space left on device",)))
     assert [problem.code for problem in check_startable(ended)] == codes
