@@ -10,7 +10,7 @@ from lab import machine, wait
 from lab.drawn.judge import Keys, Written
 from lab.drawn.members import OLD_KEYS, PASSWORD, PREFIX, Members
 from lab.drawn.outside import cause_on
-from lab.drawn.situation import FORCED, OUTSIDE, RESTORED, WITH_KEYS
+from lab.drawn.situation import FORCED, NOT_SERVING, OUTSIDE, RESTORED, WITH_KEYS
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.spec import Host
@@ -105,9 +105,15 @@ class _Builder:
         started = [host for host in members.without("off", "stopped", "frozen") if host not in untouched]
         in_parallel(self._start_again, started)
         _settle(members, members.without("off", "stopped", "frozen", "blocked", *OUTSIDE), within=8)
+        in_parallel(self._verify_not_serving, members.having(*NOT_SERVING))
         for host in members.having("empty", "bootstrapped"):
             self.held[host] = {}
         return Written(acknowledged, {host.short: keys for host, keys in self.held.items()}, member_ids)
+
+    def _verify_not_serving(self, host: Host) -> None:
+        wait.until(lambda: self.members.is_running(host), f"etcd runs on {host.short}", 30, every=0.2)
+        if self.members.is_serving(host):
+            raise LabError(f"etcd on {host.short} serves in spite of the fault {self.situation.outside_cause}")
 
     def _start_cluster(self, host: Host) -> None:
         members, situation = self.members, self.situation
@@ -219,7 +225,7 @@ class _Builder:
         elif fault == "blocked":
             _filter_peer_port(members, host, "add")
         elif fault in OUTSIDE:
-            self.lab.run(host, f"{cause_on(host, fault).create} && systemctl daemon-reload")
+            self.lab.run(host, cause_on(host, fault).create)
 
     def _start_again(self, host: Host) -> None:
         """Start the service, and wait until etcd listens or has exited."""

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import enum
+import gzip
 import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
+from pathlib import Path
 
+from lab.drawn.advice import Advice, Flags, Recover, Shell, Subcommand, find_advice, find_pasted
 from lab.drawn.messages import find_flaws
+from lab.errors import LabError
 from lab.spec import Host
 
 Keys = dict[str, str]
-Flags = tuple[str, ...]
+USAGE_ERROR = 4
 REFUSED = 6
+MAX_RECOVERIES = 8
 
 
 class Outcome(enum.Enum):
@@ -45,7 +50,7 @@ class Written:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """One run of `requorum recover`."""
+    """One run of Requorum."""
 
     flags: Flags
     code: int
@@ -64,31 +69,81 @@ class Served:
 def follow(recover: Callable[[Flags], Command], flags: Flags = ()) -> list[Command]:
     """Act as an operator who runs `recover`, and then at most once the command that it prints."""
     first = recover(flags)
-    if printed := printed_flags(first):
-        flags = printed[-1] or flags
+    flags = _next_flags(first)
     if first.code not in (1, REFUSED) or (first.code == REFUSED and flags == first.flags):
         return [first]
     return [first, recover(flags)]
 
 
-def printed_flags(command: Command) -> list[Flags]:
-    """Return the flags of each `requorum recover` that is printed ready to paste, without those that the lab sets."""
-    pasted, own = r"^(?:[a-z]+)? +(?:\S+ -m )?requorum recover (.*)", {"-i", "--inventory", "--confirm", "--reports"}
-    return [
-        tuple(word for before, word in pairwise(["", *shlex.split(line)]) if not {before, word} & own)
-        for line in re.findall(pasted, command.output.replace("\\\n", " "), re.MULTILINE)
-    ]
+def follow_all(recover: Callable[[Flags], Command], paste: Callable[[Subcommand | Shell], None]) -> Command:
+    """Act as an operator who tries every printed command once, and return the last run of the main command.
+
+    The main command is `recover` with the flags that the first run prints ready to paste. It runs twice, because
+    the run after a failed start could escalate. Raises LabError if the advice does not end.
+    """
+    tried: set[Advice] = set()
+    runs: list[Command] = []
+
+    def run(flags: Flags) -> Command:
+        if len(runs) == MAX_RECOVERIES:
+            raise LabError(f"there is still new advice after {MAX_RECOVERIES} runs")
+        tried.add(Recover(flags))
+        runs.append(recover(flags))
+        return runs[-1]
+
+    def try_advice(command: Command) -> None:
+        # Shell commands come last, because they may remove the cause.
+        for advice in sorted(find_advice(command.output, command.flags), key=lambda advice: isinstance(advice, Shell)):
+            if advice in tried:
+                continue
+            tried.add(advice)
+            if isinstance(advice, Recover):
+                try_advice(run(advice.flags))
+            else:
+                paste(advice)
+
+    first = run(())
+    try_advice(first)
+    last = run(_next_flags(first))
+    try_advice(last)
+    return last
+
+
+def _next_flags(command: Command) -> Flags:
+    """Return the flags of the last `requorum recover` that is printed ready to paste, or else the command's own."""
+    printed = [advice.flags for advice in find_pasted(command.output) if isinstance(advice, Recover)]
+    if printed and printed[-1]:
+        return printed[-1]
+    return command.flags
 
 
 def find_blame(commands: Sequence[Command], intact: Sequence[Host]) -> list[str]:
-    """Return how the printed commands would give up data, although the `intact` hosts are a majority."""
-    faults, names = [], {name for host in intact for name in (host.short, host.name, host.etcd_name)}
-    for flags in (flags for command in commands for flags in printed_flags(command)):
-        words = [part for flag in flags for part in flag.split("=", 1)]
-        dropped = {value for flag, value in pairwise(words) if flag in ("--lost", "--replace")}
-        if names & dropped or {"--survivor", "--accept-loss", "--restore", "--to-revision"} & set(words):
-            faults.append(f"a printed command gives up intact data: {shlex.join(flags)}")
+    """Return how the recommended flags would give up data, although the `intact` hosts are a majority."""
+    faults = []
+    for command in commands:
+        for advice in find_advice(command.output, command.flags):
+            if isinstance(advice, Recover) and _is_giving_up(advice.flags, intact):
+                faults.append(f"a printed command gives up intact data: {shlex.join(advice.flags)}")
     return list(dict.fromkeys(faults))
+
+
+def _is_giving_up(flags: Flags, intact: Sequence[Host]) -> bool:
+    names = {name for host in intact for name in (host.short, host.name, host.etcd_name)}
+    words = [part for flag in flags for part in flag.split("=", 1)]
+    dropped = {value for flag, value in pairwise(words) if flag in ("--lost", "--replace")}
+    return bool(names & dropped or {"--survivor", "--accept-loss", "--restore", "--to-revision"} & set(words))
+
+
+def find_password(directory: Path, password: str) -> list[str]:
+    """Return which of the outputs and reports in a directory contain a password."""
+    faults = []
+    for path in filter(Path.is_file, sorted(directory.rglob("*"))):
+        content = path.read_bytes()
+        if path.suffix in (".gz", ".tgz"):
+            content = gzip.decompress(content)
+        if password.encode() in content:
+            faults.append(f"a password is in {path.relative_to(directory)}")
+    return faults
 
 
 def names_cause(command: Command, cause: str, hindered: Sequence[Host]) -> bool:

@@ -16,6 +16,7 @@ from pathlib import Path
 from lab import layout_files, layouts, machine, state, wait
 from lab.client import Client
 from lab.cluster import Lab
+from lab.drawn.outside import AGENT
 from lab.drawn.situation import Situation
 from lab.errors import LabError
 from lab.parallel import in_parallel
@@ -74,8 +75,23 @@ class Members:
         return {url: int(one["ID"]) for one in listed for url in one["peerURLs"]}
 
     def read_log(self, host: Host) -> str:
-        """Return all that the host's member has logged, as its service and by hand."""
-        return self.lab.run(host, f"journalctl --no-pager -u {host.layout.unit} -u {BY_HAND}", check=False).stdout
+        """Return all that the host's member has logged: as its service, by hand, and through a log collector."""
+        units = f"-u {host.layout.unit} -u {BY_HAND} -u {AGENT}"
+        return self.lab.run(host, f"journalctl --no-pager {units}", check=False).stdout
+
+    def has_own_wal(self, host: Host) -> bool:
+        """Return whether the host's WAL still has a write from before the faults. A restored member's does not."""
+        return self.lab.run(host, f"grep -q {PREFIX}early- {self.data}/member/wal/*.wal", check=False).returncode == 0
+
+    def is_running(self, host: Host) -> bool:
+        """Return whether the host has an etcd process."""
+        return self.lab.run(host, "pgrep -x etcd", check=False).returncode == 0
+
+    def is_serving(self, host: Host) -> bool:
+        """Return whether a voter serves a linearizable read on its main address, or a learner has a leader."""
+        if host not in self.voters:
+            return self.has_leader(host)
+        return self.lab.run(host, f"{self.etcdctl(host)} --command-timeout 3s get x", check=False).returncode == 0
 
     def has_leader(self, host: Host) -> bool:
         """Return whether the host's member responds and has a leader."""

@@ -4,30 +4,25 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
-import shlex
 import shutil
-import subprocess
-import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from lab import inventory, rehearse, state
 from lab.cluster import Lab
 from lab.drawn import faults, judge
-from lab.drawn.judge import Command, Flags, Outcome, Served, Written
+from lab.drawn.advice import Flags
+from lab.drawn.judge import Command, Outcome, Served, Written
 from lab.drawn.members import PASSWORD, PREFIX, Members
-from lab.drawn.outside import cause_on
+from lab.drawn.outside import PROXY_PASSWORD, cause_on
 from lab.drawn.situation import INTACT, Situation, draw
+from lab.drawn.terminal import Say, Terminal
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.spec import Host, Spec
-
-Say = Callable[[str], None]
-COMMAND_SECONDS = 400
 
 
 def rehearse_seeds(seeds: Sequence[int], name: str, reports: Path, say: Say, *, keep: bool = False) -> int:
@@ -76,7 +71,7 @@ def _rehearse(situation: Situation, name: str, directory: Path, say: Say) -> Out
         outcome = Outcome.NOT_BUILT
     else:
         say(f"  The hosts took {booted - started:.0f} s, and the data and faults {time.monotonic() - booted:.0f} s.")
-        outcome = _operate(members, written, directory, say)
+        outcome = _operate(members, written, Terminal(lab, directory, say))
     if outcome.is_failure:
         with contextlib.suppress(LabError):  # there may be no lab
             _save_logs(Members(Lab.attach(name), situation), directory)
@@ -106,69 +101,73 @@ def _write_inventory(lab: Lab, situation: Situation) -> None:
     state.write_atomically(lab.inventory_path, text)
 
 
-def _operate(members: Members, written: Written, directory: Path, say: Say) -> Outcome:
-    commands: list[Command] = []
-
-    def recover(flags: Flags) -> Command:
-        started = time.monotonic()
-        command = _recover(members.lab, flags, directory / f"{len(commands) + 1}-recover.txt")
-        say(
-            f"  $ {shlex.join(['requorum', 'recover', *flags])}: exit {command.code} ({time.monotonic() - started:.0f} s)"
-        )
-        commands.append(command)
-        return command
-
-    wrong, cause, intact = [], members.situation.outside_cause, members.having(*INTACT)
-    last = judge.follow(recover)[-1]
+def _operate(members: Members, written: Written, terminal: Terminal) -> Outcome:
+    cause = members.situation.outside_cause
+    end_outage = _end_outside_cause if cause else _end_other_faults
+    wrong = []
     try:
-        if blocked := members.having("blocked"):
-            if not judge.names_blocked_port(last, blocked):
-                wrong.append("no refusal names the blocked hosts and their port")
-            faults.unblock(members)
-            say("  The peer ports are open again.")
-            last = judge.follow(recover, last.flags)[-1]
-        elif cause:
-            if len(commands) == 1 or commands[-2].flags != last.flags:  # The run after a failed start could escalate.
-                last = recover(last.flags)
-            wrong += judge.find_blame(commands, intact)
-            hindered = members.having(cause)
-            is_overcome = last.code == 0 and all(map(members.has_leader, hindered))
-            if not is_overcome and not judge.names_cause(last, cause_on(hindered[0], cause).name, hindered):
-                wrong.append("the outcome does not name the outside cause and its hosts")
-            faults.remove_outside_cause(members)
-            say("  The outside cause is removed.")
-            # Only a host without power may still need a decision.
-            last = judge.follow(recover, last.flags)[-1] if members.having("off") else recover(last.flags)
-        if last.code == 0 and cause:
-            after = members.list_ids(next(host for host in intact if host in members.voters))
-            wrong += judge.find_rebuilt(written.member_ids, after, {host: members.read_log(host) for host in intact})
-        if last.code == 0:
-            required = judge.required_keys(written, tuple(flag for one in commands for flag in one.flags))
-            wrong += _examine(members, required)
+        for fault in end_outage(members, written, terminal):
+            wrong.append(fault)
     except LabError as error:
         wrong.append(str(error))
-    wrong += judge.find_bad_messages(commands)
-    for line in wrong + (last.output.strip().split("\n\n")[-1].splitlines()[:8] if last.code else []):
-        say(f"  ! {line}")
-    return judge.classify(commands, wrong, had_outside_cause=bool(blocked or cause))
+    wrong += terminal.faults
+    wrong += judge.find_bad_messages(terminal.recoveries)
+    if cause == "proxy":
+        wrong += judge.find_password(terminal.directory, PROXY_PASSWORD)
+    last = terminal.recoveries[-1]
+    if last.code:
+        wrong += last.output.strip().split("\n\n")[-1].splitlines()[:8]
+    for line in dict.fromkeys(wrong):
+        terminal.say(f"  ! {line}")
+    return judge.classify(terminal.recoveries, wrong, had_outside_cause=bool(cause or members.having("blocked")))
 
 
-def _recover(lab: Lab, flags: Flags, output: Path) -> Command:
-    command = ["timeout", "--kill-after=20", str(COMMAND_SECONDS), sys.executable, "-m", "requorum", "recover"]
-    command += ["-i", str(lab.inventory_path), "--confirm", lab.record.spec.name, *flags]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-    with output.open("wb") as stream:
-        process = subprocess.Popen(
-            command,
-            cwd=output.parent,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=stream,
-            stderr=stream,
-            start_new_session=True,
-        )
-        code = rehearse.wait_for(process)
-    return Command(flags, code, output.read_text(encoding="utf-8", errors="replace"))
+def _end_other_faults(members: Members, written: Written, terminal: Terminal) -> Iterator[str]:
+    """Recover with at most two commands, and yield what is wrong."""
+    last = judge.follow(terminal.recover)[-1]
+    if blocked := members.having("blocked"):
+        if not judge.names_blocked_port(last, blocked):
+            yield "no refusal names the blocked hosts and their port"
+        faults.unblock(members)
+        terminal.say("  The peer ports are open again.")
+        last = judge.follow(terminal.recover, last.flags)[-1]
+    if last.code == 0:
+        flags = tuple(flag for command in terminal.recoveries for flag in command.flags)
+        yield from _examine(members, judge.required_keys(written, flags))
+
+
+def _end_outside_cause(members: Members, written: Written, terminal: Terminal) -> Iterator[str]:
+    """Follow all advice while the cause is present, recover without the cause, and yield what is wrong."""
+    cause = members.situation.outside_cause
+    hindered = members.having(cause)
+    intact = members.having(*INTACT)
+    false_successes = []
+
+    def recover(flags: Flags) -> Command:
+        command = terminal.recover(flags)
+        if command.code == 0 and not all(in_parallel(members.is_serving, hindered)):
+            false_successes.append("a run succeeded although a member does not serve")
+        return command
+
+    last = judge.follow_all(recover, terminal.paste)
+    yield from false_successes
+    yield from judge.find_blame(terminal.recoveries, intact)
+    # A printed command may have removed the cause before the last run.
+    failed = [command for command in terminal.recoveries if command.code != 0 and command.flags == last.flags]
+    if failed and not judge.names_cause(failed[-1], cause_on(hindered[0], cause).name, hindered):
+        yield "the outcome does not name the outside cause and its hosts"
+
+    faults.remove_outside_cause(members)
+    terminal.say("  The outside cause is removed.")
+    # Only a host without power may still need a decision.
+    last = judge.follow(terminal.recover, last.flags)[-1] if members.having("off") else terminal.recover(last.flags)
+    for host in intact:
+        if not members.has_own_wal(host):
+            yield f"{host.short} no longer has its own data"
+    if last.code == 0:
+        after = members.list_ids(next(host for host in intact if host in members.voters))
+        yield from judge.find_rebuilt(written.member_ids, after, {host: members.read_log(host) for host in intact})
+        yield from _examine(members, judge.required_keys(written, ()))
 
 
 def _examine(members: Members, required: judge.Keys) -> list[str]:

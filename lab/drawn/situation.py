@@ -14,7 +14,7 @@ from lab.spec import Spec
 
 T = TypeVar("T")
 
-OUTSIDE = {
+NOT_STARTING = {
     "bad-flag": "etcd is given a flag that it does not know",
     "no-memory": "etcd is killed at its memory limit",
     "slow-start": "the start takes longer than its timeout",
@@ -22,7 +22,17 @@ OUTSIDE = {
     "bad-key": "etcd cannot read its private key",
     "wrapper": "a wrapper script exits without a word",
 }
-"""The faults that keep etcd from starting on intact data, and that only the operator can remove."""
+NOT_SERVING = {
+    "leak": "a client holds every connection that etcd may open",
+    "firewall": "its client port is blocked on the main address",
+    "proxy": "systemd gives etcd an HTTP proxy that does not respond",
+    "kept-frozen": "etcd is frozen again after every start",
+    "small-mtu": "its large packets to peers are dropped",
+    "stalled-log": "etcd logs to a pipe that nothing reads",
+}
+"""Under these faults, etcd keeps running."""
+OUTSIDE = NOT_STARTING | NOT_SERVING
+"""The faults that leave the data intact, and that only the operator can remove."""
 FAULTS = OUTSIDE | {
     "ok": "has no fault of its own",
     "stopped": "etcd is stopped",
@@ -79,6 +89,12 @@ _OUTSIDE_TURNS = {
     26: "bad-key",
     28: "slow-start",
     31: "wrapper",
+    36: "leak",
+    39: "firewall",
+    49: "stalled-log",
+    52: "proxy",
+    54: "kept-frozen",
+    57: "small-mtu",
 }
 """Of every 60 seeds, these have an outside cause in place of their turn at one of the ordinary faults."""
 _BESIDE_OUTSIDE = {"ok": 12, "stopped": 2, "lagging": 1, "off": 1, "empty": 1}
@@ -214,7 +230,10 @@ def _draw_faults(source: random.Random, cluster: Situation, kind: str, main: str
 def _draw_outside(source: random.Random, cluster: Situation, cause: str, turn: int) -> Situation:
     """Give the cause to a majority, to all hosts or to one, in turns."""
     count = cluster.spec.members
-    hindered = sorted(range(count), key=lambda _: source.random())[: (count // 2 + 1, count, 1)[turn % 3]]
+    spread = (count // 2 + 1, count, 1)[turn % 3]
+    if cause == "proxy":  # A member with a proxy still serves if a leader without one connects to it.
+        spread = count
+    hindered = sorted(range(count), key=lambda _: source.random())[:spread]
     faults = (cause if index in hindered else _pick(source, _BESIDE_OUTSIDE) for index in range(count))
     return replace(cluster, faults=tuple(faults))
 
@@ -230,7 +249,11 @@ def _is_possible(situation: Situation) -> bool:
         "blocked" not in faults or "ok" in voters,
         # In these layouts etcd runs as root.
         {"root-owned", "unmounted", "bad-key"}.isdisjoint(faults) or layout not in ("flags", "kubespray", "mixed"),
-        "bad-key" not in faults or layout != "debian",
+        # These causes need TLS, or traffic between voters.
+        {"bad-key", "small-mtu"}.isdisjoint(faults) or layout != "debian",
+        {"proxy", "small-mtu"}.isdisjoint(faults) or len(voters) > 1,
+        # A learner serves no clients in any case.
+        situation.outside_cause not in NOT_SERVING or situation.outside_cause in voters,
         # Nothing but the outside cause may speak for a forced start.
         not situation.outside_cause or sum(fault in INTACT for fault in voters) >= situation.quorum,
         # The alarm is raised through the gateway, which takes no client certificate under authentication.

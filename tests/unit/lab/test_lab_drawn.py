@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import gzip
 from collections import Counter
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from lab import cli, layout_files, layouts
 from lab.drawn import judge
+from lab.drawn.advice import Flags, Recover, Shell, Subcommand, find_advice
 from lab.drawn.judge import Command, Outcome, Served, Written
 from lab.drawn.situation import FAULTS, INTACT, OUTSIDE, WITH_KEYS, draw, parse_seeds
+from lab.errors import LabError
 from lab.spec import Spec, hosts_of
 
 HOSTS = hosts_of(Spec(), 1)
@@ -37,7 +41,7 @@ def test_an_outside_cause_is_on_one_host_a_majority_or_all() -> None:
     drawn = [one for seed in range(1000) if (one := draw(seed)).outside_cause]
     assert all(sum(fault in INTACT for fault in one.voters) >= one.quorum for one in drawn)
     spread = {(one.outside_cause, one.faults.count(one.outside_cause)) for one in drawn if one.spec.members == 3}
-    assert spread == {(cause, count) for cause in OUTSIDE for count in (1, 2, 3)}
+    assert spread == {(cause, count) for cause in OUTSIDE for count in (1, 2, 3)} - {("proxy", 1), ("proxy", 2)}
 
 
 def test_every_situation_is_valid_and_keeps_the_keys() -> None:
@@ -85,7 +89,7 @@ def test_a_setting_is_replaced_in_every_layout(layout: str) -> None:
         (1, "", [(), ()]),
     ],
 )
-def test_the_operator_runs_the_printed_command_once(code: int, output: str, expected: list[judge.Flags]) -> None:
+def test_the_operator_runs_the_printed_command_once(code: int, output: str, expected: list[Flags]) -> None:
     assert [one.flags for one in judge.follow(lambda flags: Command(flags, code, output))] == expected
 
 
@@ -136,7 +140,8 @@ def test_a_cluster_that_is_not_whole_is_found_out() -> None:
     [
         ("rerun       requorum recover -i f", False),
         ("  requorum recover -i f --lost etcd-2.example.com", False),
-        ("To replace it anyway, rerun with `--replace etcd-1`.", False),
+        ("next      To replace it anyway, rerun with `--replace etcd-1`.", True),
+        ("cause     It was named with `--replace etcd-1`.", False),
         ("  requorum recover -i f --lost etcd-2 --lost etcd-1.example.com", True),
         ("rerun       requorum recover --replace=etcd-0", True),
         ("  requorum recover --survivor etcd-0\n  requorum recover", True),
@@ -159,6 +164,66 @@ def test_a_command_that_gives_up_intact_data_is_found_out(output: str, is_blamed
 )
 def test_the_outcome_names_the_outside_cause_and_its_hosts(code: int, output: str, is_named: bool) -> None:
     assert judge.names_cause(Command((), code, output), "status 78", HOSTS[:2]) is is_named
+
+
+REFUSAL = """\
+cause     [a-code] etcd-0.example.com (likewise
+          etcd-1.example.com): It logged:
+            reboot is required
+details   python -m requorum explain a-code
+next      Read the log:
+            journalctl -u etcd
+          For etcd-1.example.com: Check `dmesg`. If you cannot, rerun with `--replace
+          etcd-1`. On etcd-2.example.com, run:
+            echo `date`
+          If you agree with these decisions, run:
+            requorum recover -i f --lost etcd-3
+"""
+
+
+def test_every_printed_command_is_found_with_its_hosts() -> None:
+    assert find_advice(REFUSAL, ("--fence",)) == [
+        Subcommand(("explain", "a-code")),
+        Recover(("--lost", "etcd-3")),
+        Shell("journalctl -u etcd", ("etcd-0", "etcd-1")),
+        Shell("dmesg", ("etcd-1",), is_in_sentence=True),
+        Recover(("--fence", "--replace", "etcd-1")),
+        Shell("echo `date`", ("etcd-2",)),
+    ]
+
+
+def test_the_operator_also_follows_the_advice_of_later_runs() -> None:
+    outputs = [
+        "next      Check `dmesg`, or rerun with `--fence`.",
+        "next      Run `requorum abort`.",
+        "next      Check `dmesg`, or rerun with `--survivor a`.",
+        "",
+    ]
+    done: list[object] = []
+
+    def recover(flags: Flags) -> Command:
+        done.append(flags)
+        return Command(flags, 6, outputs.pop(0))
+
+    assert judge.follow_all(recover, done.append).flags == ()
+    dmesg = Shell("dmesg", (), is_in_sentence=True)
+    assert done == [(), ("--fence",), Subcommand(("abort",)), dmesg, (), ("--survivor", "a")]
+
+
+def test_advice_that_never_ends_is_found_out() -> None:
+    def recover(flags: Flags) -> Command:
+        return Command(flags, 6, f"next      Rerun with `--quota {len(flags)}`.")
+
+    with pytest.raises(LabError, match="still new advice"):
+        judge.follow_all(recover, print)
+
+
+def test_a_password_in_an_output_or_a_report_is_found_out(tmp_path: Path) -> None:
+    (tmp_path / "reports").mkdir()
+    (tmp_path / "1.txt").write_bytes(b"http://user:***@proxy")
+    (tmp_path / "2.txt").write_bytes(b"http://user:secret@proxy")
+    (tmp_path / "reports/log.gz").write_bytes(gzip.compress(b"secret " * 9))
+    assert judge.find_password(tmp_path, "secret") == ["a password is in 2.txt", "a password is in reports/log.gz"]
 
 
 def test_a_member_that_was_replaced_or_forced_is_found_out() -> None:
