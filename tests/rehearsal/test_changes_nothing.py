@@ -72,7 +72,7 @@ STATES: dict[str, tuple[Callable[[Lab, Path], None], str]] = {
 """For each state, the function that creates it and the expected verdict."""
 
 SAMPLE = {"lost"}
-"""The states that CI runs."""
+"""The states in CI's rotating groups."""
 
 
 def assert_read_only_result(done: Done, verdict: str, mode: tuple[str, ...]) -> None:

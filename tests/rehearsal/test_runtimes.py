@@ -71,7 +71,7 @@ SAMPLE = (
     ("container", chance("generation").choice(["bullseye", "trixie"])),  # most other CI rehearsals use bookworm
     ("static-pod", "bookworm"),  # the OpenShift 3.11 default; the other CI rehearsals recover only services
 )
-"""The cells that CI runs."""
+"""The cells in CI's rotating groups."""
 
 
 def cells(*sampled: tuple[str, str]) -> pytest.MarkDecorator:
