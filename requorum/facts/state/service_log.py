@@ -44,11 +44,13 @@ ERRORS_COMMAND = f"""#: the last errors in etcd's service log
 {LOG}echo "$(date +%s.%N) $(cut -d ' ' -f 1 /proc/uptime)"
 timed_log 400 2>/dev/null |
   grep -aiE '"level":"(warn|error|fatal|panic)"| [WEC] \\| |error|fail|cannot|could not|mismatch|file descriptor' |
-  grep -avE '"level":"(info|debug)"|took too long|request stats|rejected connection.*EOF' | tail -n 100 | cut -c 1-1500
+  grep -avE '"level":"(info|debug)"|took too long|request stats|rejected connection.*EOF' |
+  grep -avE 'simple token is not|grpc server on single port|insecure client requests' | tail -n 100 | cut -c 1-1500
 """
 """Prints the time and the uptime, and then the errors.
 
-Slow requests are left out, because their lines contain keys. So are the connections that a probe has closed.
+Slow requests are left out, because their lines contain keys. So are the connections that a probe has closed, and the
+warnings of every ordinary start.
 """
 _ERRORS_QUOTED = 4
 _TICKS_PER_SECOND = 100

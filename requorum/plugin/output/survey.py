@@ -84,7 +84,11 @@ def describe_wait(run: Run, began: float, now: float) -> list[str]:
     if slow:
         return slow
     if run.diagnosis is not None and run.diagnosis.settling:
-        what = "the members to elect a leader"
+        what = (
+            "the members to serve"
+            if run.diagnosis.reported_verdict is Verdict.DEGRADED
+            else "the members to elect a leader"
+        )
     elif run.changes and (busy := [name for name, facts in run.all_reached.items() if facts.lock.busy]):
         what = f"another run's change on {', '.join(busy)} to finish"
     elif run.changes and (locked := [name for names in locks.holders(run).values() for name in names]):
