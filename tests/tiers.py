@@ -73,7 +73,15 @@ SECONDS_PER_TEST = {
     "tests/rehearsal/*": 60,
     "tests/tail/test_random_damage.py": 25,
     "tests/tail/test_openssl.py": 1,
-    "tests/tail/*": 4,
+    "tests/tail/test_database_file.py": 2,
+    "tests/tail/test_free_pages.py": 2,
+    "tests/tail/test_get.py": 3,
+    "tests/tail/test_inspect.py": 2,
+    "tests/tail/test_oracle.py": 1,
+    "tests/tail/test_rescue_traps.py": 3,
+    "tests/tail/test_salvage.py": 5,
+    "tests/tail/test_sources.py": 3,
+    "tests/tail/*": 10,
     "tests/s3/*": 2,
 }
 """Rough durations, which only balance the groups and the workers. The first pattern that matches a file applies."""

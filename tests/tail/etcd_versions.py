@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from lab import LabError, binaries
+from lab import LabError, binaries, state
 from tests.tail.tail_cluster import Etcd
 
 SUITES = ("bullseye", "bookworm", "trixie")
@@ -25,8 +25,9 @@ def cache() -> Path:
 def get(suite: str) -> Etcd:
     """Return the etcd of a Debian release, downloading it on first use. Raises EtcdUnavailableError."""
     folder = cache() / suite
-    if not (folder / "etcd").exists():
-        _fetch(suite, folder)
+    with state.locked(folder.with_suffix(".lock"), f"the etcd of {suite}"):
+        if not (folder / "etcd").exists():
+            _fetch(suite, folder)
     etcd = Etcd(folder)
     try:
         _ = etcd.version

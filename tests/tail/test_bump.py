@@ -134,6 +134,7 @@ def test_copy_is_forced_too(etcds: list[Etcd], tmp_path: Path, is_behind: bool) 
                 assert len(joiner.client(30).call("cluster/member/list")["members"]) == 2
 
 
+@pytest.mark.always
 def test_report_of_a_discarded_copy_causes_no_differences(etcds: list[Etcd], tmp_path: Path, monkeypatch) -> None:
     """After a later bump, the survivor's revision is above the one in that report, although it does not run on that copy."""
     with Cluster.of(etcds[-1], tmp_path, 1) as cluster:

@@ -43,7 +43,7 @@ class LocalShell:
     variables: Mapping[str, str] = field(default_factory=dict)
     """Exported to every script, as `Remote` does."""
 
-    def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
+    def run(self, script: str, *, seconds: float = 60, change: bool = False, clients_data: bool = False) -> Said:
         self.asked.append(script)
         path = "/usr/sbin:/usr/bin:/sbin:/bin"
         if self.stands_in is not None:
