@@ -12,7 +12,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.engine.roles import Role, Roles
 from requorum.engine.run import Run
-from requorum.etcd.storage.membership import quorum_of
+from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.operations.membership import has_learners
 
 PAUSE_NOTICE = "Writes will pause during each restart, because the other members will be too few for a quorum."
@@ -35,7 +35,7 @@ def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
     """Return whether the cluster has a quorum at that moment while one of its running voters is stopped."""
     found, reached = diagnosis_of(roles), roles.reached
     final, kept = roles.hosts(Role.FINAL_MEMBERS), {*found.members, *found.to_start}
-    removed = {member.id for member in found.removals if not member.is_learner}
+    removed = voter_ids_of(found.removals)
     absent = 0 if found.verdict is Verdict.LOST else len(found.missing) + len(found.unknown_members)
     remaining = len(kept) + absent
     survivor = reached.get(found.survivor)

@@ -54,6 +54,7 @@ from requorum.diagnosis.wording import (
     set_lost,
 )
 from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.state.v2_api import V3_DOWN_ADVICE
 from requorum.parsing import urls
@@ -267,7 +268,7 @@ def quorum_depends_on_replaced_member(quorum: Quorum) -> list[Problem]:
     hosts, staying = quorum.hosts, [facts.name for facts in quorum.hosts.staying]
     leaving = [facts for facts in hosts.healthy if facts.name not in staying]
     remaining = set(quorum.listed.voters) - {one.member for one in quorum.to_remove}
-    can_shrink = len(staying) > len(remaining) // 2
+    can_shrink = len(staying) >= quorum_of(len(remaining))
     if not leaving or len(staying) >= quorum.listed.quorum or (can_shrink and hosts.inventory.etcd.survivor in staying):
         return []
     summary = f"A quorum needs {quorum.listed.quorum}, and {len(staying)} would be left without {names_of(leaving)}."
@@ -504,7 +505,7 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
     if not isinstance(facts, HostFacts) or facts.data is None:
         return {}
     listed = {voter.member.id for voter in outage.voters}
-    added = [member for member in facts.data.eventual_members if not member.is_learner and member.id not in listed]
+    added = [member for member in voters_of(facts.data.eventual_members) if member.id not in listed]
     located = [(member, host_of(member, inventory, survey)) for member in added]
     return {
         host or f"{member.id:x}": member

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import host_of
 from requorum.diagnosis.verdict.unreachable import Survey
+from requorum.etcd.storage.membership import voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member
 from requorum.inventory import Inventory
@@ -86,7 +87,7 @@ def remaining_hosts(inventory: Inventory, survey: Survey, found: Diagnosis) -> s
 
 
 def voter_hosts(inventory: Inventory, survey: Survey, members: Collection[Member]) -> set[str]:
-    return {name for m in members if not m.is_learner and (name := host_of(m, inventory, survey))}
+    return {name for m in voters_of(members) if (name := host_of(m, inventory, survey))}
 
 
 def _read(file: AnsibleFile) -> tuple[Ansible, Ansible | None]:
