@@ -61,15 +61,22 @@ def member(request, etcds, tmp_path):
     member.child.wait()
 
 
+def leak(connections: ExitStack, port: int) -> None:
+    for _ in range(FILE_LIMIT - 140):
+        connections.enter_context(socket.create_connection(("127.0.0.1", port)))
+
+
 def test_a_connection_leak_hides_neither_the_quorum_nor_the_limit(member):
     assert not member.ask_until(lambda answer: member.main in answer.serving_urls).is_at_file_limit
     with ExitStack() as leaked:
-        for _ in range(FILE_LIMIT - 140):
-            leaked.enter_context(socket.create_connection(("127.0.0.1", member.ports[0])))
-        answer = member.ask_until(lambda answer: answer.failed_urls and answer.serving_urls and answer.committing_urls)
-    assert (answer.serving_urls, answer.committing_urls) == ((member.second,), (member.metrics,))
+        leak(leaked, member.ports[0])
+        answer = member.ask_until(lambda answer: answer.failed_urls and answer.serving_urls)
+        assert (answer.serving_urls, answer.committing_urls) == ((member.second,), ())
+        assert not running.parse(member.output, member.conf, member.process, member_id=1).serving_urls
+        leak(leaked, member.ports[1])
+        answer = member.ask_until(lambda answer: answer.committing_urls)
+    assert (answer.serving_urls, answer.committing_urls) == ((), (member.metrics,))
     assert [failed.url for failed in answer.failed_urls] == [member.main]
     assert (answer.file_limit, answer.is_at_file_limit, list(answer.clients)) == (FILE_LIMIT, True, ["127.0.0.1"])
     assert answer.environment == {"HTTPS_PROXY": "http://[redacted]@127.0.0.1:9"}
     assert "word" not in member.output
-    assert not running.parse(member.output, member.conf, member.process, member_id=1).serving_urls

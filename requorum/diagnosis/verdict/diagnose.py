@@ -34,6 +34,7 @@ from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, has_
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.patroni import PatroniPlan
 from requorum.diagnosis.preflight.hosts import manual_force_flags
+from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.preflight.runtime import pending_probes
 from requorum.diagnosis.preflight.stopped import START
 from requorum.diagnosis.restores import RestorePlan, find_resumable
@@ -479,7 +480,8 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         for member in outage.unverified
     )
     unread = _unread_writes(outage, choice.survivor)
-    loss = replace(choice.loss, unread=unread, notes=lines(choice.loss.notes, uninspected, *unverified))
+    leader_loss = "" if any(map(is_in_quorum, hosts.current)) else choice.loss.notes
+    loss = replace(choice.loss, unread=unread, notes=lines(leader_loss, uninspected, *unverified))
     return replace(
         _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),
         unstarted=outage.hostless,

@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
 from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
@@ -243,7 +244,15 @@ class Surveyor:
         return observe(self.remotes[facts.name], facts)
 
     def _with_links(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
-        return probe_members(self.remotes, reached.values()) if should_have_leader(reached.values()) else {}
+        if not should_have_leader(reached.values()):
+            return {}
+        probed = probe_members(self.remotes, reached.values())
+        if any(facts.running and facts.running.committing_urls for facts in probed.values()):
+            # The health check may have added entries to the WALs since they were read.
+            extended = [name for name, facts in probed.items() if is_in_quorum(facts)]
+            for name, data in self._readers.each(extended, "data", lambda name: self.data(probed[name])).items():
+                probed[name] = replace(probed[name], data=self.with_trial(name, data))
+        return probed
 
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return read_histories(self.remotes, reached, self.data)

@@ -95,15 +95,26 @@ check_metrics() {
     fi
 }
 
+read_at_client_urls() {
+    for target; do
+        [[ $target == metrics=* ]] || read_at "${target%%=*}" "${target#*=}" &
+    done
+    wait
+}
+
+check_metrics_urls() {
+    for target; do
+        [[ $target != metrics=* ]] || check_metrics "${target#*=}" &
+    done
+    wait
+}
+
 {
     show_limits
     show_connections
     show_environment
-    for target; do
-        case $target in
-            metrics=*) check_metrics "${target#*=}" & ;;
-            *) read_at "${target%%=*}" "${target#*=}" & ;;
-        esac
-    done
-    wait
+    reads=$(read_at_client_urls "$@")
+    echo "$reads"
+    # Up to etcd 3.4, a health check adds an entry to the WAL, so it is made only if no read has succeeded.
+    [[ $reads == *serves=* ]] || check_metrics_urls "$@"
 } 2> /dev/null
