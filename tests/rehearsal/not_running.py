@@ -97,7 +97,10 @@ REPAIRED: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
 }
 """As `CAUSES`, for those that a run corrects."""
 CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
-    "full-disk": (_full_disk, [f"{HOST}: The data directory /var/lib/etcd has 0 bytes free", "at least"]),
+    "full-disk": (
+        _full_disk,
+        [f"{HOST}: There is too little free space. The data directory /var/lib/etcd has 0 bytes free", "at least"],
+    ),
     "expired-server-certificate": (_expired_server, [f"{HOST}: /etc/etcd/server.crt expired on"]),
     "expired-peer-certificate": (_expired_peer, [f"{HOST}: /etc/etcd/peer.crt expired on"]),
     "expired-ca": (_expired_ca, [f"{HOST}: The CA in /etc/etcd/ca.crt expired on"]),

@@ -54,6 +54,7 @@ def check_room(code: str, place: Place, needed: int, purpose: str) -> list[Probl
     findings = []
     remedies = []
     if missing := room.missing_bytes(needed):
+        findings.append("There is too little free space.")
         findings.append(f"{place.name} has {size(room.free)} free, and needs {size(needed)} for {purpose}.")
         remedies.append(_advise_on_bytes(missing, place.other_files))
     if room.is_out_of_inodes:

@@ -15,6 +15,7 @@ from requorum.diagnosis.addresses import without_moved
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.misplaced_data import has_unverified_copy
 from requorum.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
+from requorum.diagnosis.preflight.space import check_not_full
 from requorum.diagnosis.preflight.start_failures import check_certificates, down_reasons, in_start_order
 from requorum.diagnosis.preflight.stopped import (
     check_running,
@@ -104,6 +105,8 @@ def plan_restart(outage: Outage) -> Restart | None:
     others = {facts.name for facts in hosts.reached} - keeping
     joiners = {name for name in others if may_join(inventory, name)} | (keeping - members)
     problems = [problem for facts in stopped for problem in check_startable(facts)]
+    if problems:  # The members' disks fill up together, and the operator should learn of all at once.
+        problems += [problem for facts in in_order if facts not in stopped for problem in check_not_full(facts)]
     problems += _check_starts_help(outage, in_order)
     problems += [problem for facts in in_order if facts not in stopped for problem in check_certificates(facts)]
     if removals or joiners or not _are_down(unknown, outage.survey):

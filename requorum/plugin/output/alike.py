@@ -26,8 +26,11 @@ def merge_alike(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     If the texts are not identical, the first host's stands for all, and the others are named after "likewise".
     """
     distinct, seen, keyed = list(dict.fromkeys(pairs)), Counter[tuple[str, str]](), []
+    essences: dict[str, str] = {}
     for host, text in distinct:
         essence = _essence(text, host, {name for name, _ in distinct}) if host else text
+        if host:  # One text that names several hosts is masked differently for each of them.
+            essence = essences.setdefault(text, essence)
         seen[host, essence] += 1  # Two texts of one host are two findings.
         keyed.append(((essence, seen[host, essence], bool(host)), (host, text)))
     merged = []

@@ -6,14 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.diagnosis.assessment.means import Means
 from requorum.diagnosis.preflight.hosts import check_backup_space
 from requorum.diagnosis.preflight.stopped import check_startable
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.disk import Room
 from requorum.facts.machine.requirements import Disk, Provisions
 from requorum.facts.state.ending import Ending
 from requorum.procedures.backup.rules import check_host_space
-from tests.unit.builders import inventory, stopped
+from tests.unit.builders import inventory, leaderless, names, stopped, survey
 
 MB = 1_000_000
 PLENTY = Room(9000 * MB, 9000)
@@ -39,7 +41,7 @@ def host(data: Room = PLENTY, wal: Room = PLENTY, backup: Room = PLENTY, entries
 def test_no_member_is_started_on_a_full_disk(place: str, room: Room, expected: str) -> None:
     [problem] = check_startable(host(**{place: room}))
     assert problem.code == "data-no-space"
-    assert problem.summary.lower().startswith(f"the {place} directory")
+    assert f"the {place} directory" in problem.summary.lower()
     assert expected in problem.summary
 
 
@@ -76,3 +78,9 @@ def test_etcd_can_run_out_of_space_before_the_disk_is_full(free: int, codes: lis
     assert check_startable(facts) == []
     ended = replace(facts, ending=Ending(at=0, errors=("failed to preallocate space: no space left on device",)))
     assert [problem.code for problem in check_startable(ended)] == codes
+
+
+def test_the_full_disk_of_a_running_member_is_named_with_the_others() -> None:
+    running = replace(leaderless(0), machine=replace(leaderless(0).machine, data_free=0))
+    diagnosis = diagnose(inventory(), survey(running, host(Room(0)), stopped(2)), means=Means({"start"}))
+    assert {problem.host for problem in diagnosis.problems} == set(names(0, 1))

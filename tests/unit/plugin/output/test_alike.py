@@ -43,3 +43,8 @@ def test_a_remedy_names_its_hosts_unless_it_is_for_all() -> None:
     texts = [("", f"{one.host}: {one.remedy}") for one in full]
     assert merge_advice(texts, full) == ("Free space.",)
     assert merge_advice(texts, [*full, Problem("unit-masked", "etcd-2", "")]) == ("For etcd-0, etcd-1:\nFree space.",)
+
+
+def test_one_text_that_names_several_hosts_is_shown_once() -> None:
+    text = "Stop etcd on etcd-0 and etcd-1."
+    assert merge_alike([("etcd-0", text), ("etcd-1", text)]) == [("etcd-0, etcd-1", text)]
