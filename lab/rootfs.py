@@ -6,7 +6,7 @@ import hashlib
 import shutil
 from pathlib import Path
 
-from lab import docker, images, mounts, state
+from lab import copies, docker, images, mounts, state
 from lab.errors import LabError
 from lab.shell import run
 from lab.spec import ALL_PROGRAMS
@@ -153,33 +153,42 @@ def build(
     path = path_of(release, topology, flannel, etcd, extra)
     if path.is_dir():
         return path
-    with state.locked(state.base() / "rootfs.lock", "the root file system") as lock:
+    has_images = topology not in ("external", "kubeadm")
+    with state.locked(path.with_suffix(".lock"), "the root file system") as lock:
         if path.is_dir():
             return path
         part = path.with_name(path.name + ".part")
         shutil.rmtree(part, ignore_errors=True)
-        options = [option for pair in _apt_options() for option in ("--aptopt", pair)]
-        command = ["mmdebstrap", "--variant=minbase", "--mode=root", "--format=directory", "--quiet"]
-        keyring = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
-        if keyring.exists():
-            command += [f"--keyring={keyring}"]
-        command += [*options, f"--include={','.join(packages(topology, flannel, release) + extra)}", release, str(part)]
-        # Run in a new PID namespace, so that the whole build ends if this process is killed, and holds the lock until
-        # then. mmdebstrap ignores SIGTERM while apt is running.
-        enclosed = ["setpriv", "--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        own_mounts = [*mounts.OWN[1:], *mounts.ENTER]
-        run([*enclosed, *own_mounts, *command], timeout=900, keep_open=[lock])
-        _customize(part)
+        if _programs_in(etcd) and not has_images:  # only those programs differ from the system with Debian's etcd
+            copies.linked(build(release, topology, flannel, extra=extra), part)
+        else:
+            _install_debian(part, release, packages(topology, flannel, release) + extra, lock)
+            _customize(part)
         if etcd:
             (part / "usr/bin/etcdutl").unlink(missing_ok=True)  # Debian's is of another version
         for program in _programs_in(etcd):
             installed = part / "usr/bin" / program.name
+            installed.unlink(missing_ok=True)  # it may be a hard link into another root file system
             shutil.copyfile(program, installed)
             installed.chmod(0o755)
-        if topology not in ("external", "kubeadm"):
+        if has_images:
             images.make(part, topology)
         part.rename(path)
     return path
+
+
+def _install_debian(root: Path, release: str, included: tuple[str, ...], lock: int) -> None:
+    options = [option for pair in _apt_options() for option in ("--aptopt", pair)]
+    command = ["mmdebstrap", "--variant=minbase", "--mode=root", "--format=directory", "--quiet"]
+    keyring = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
+    if keyring.exists():
+        command += [f"--keyring={keyring}"]
+    command += [*options, f"--include={','.join(included)}", release, str(root)]
+    # Run in a new PID namespace, so that the whole build ends if this process is killed, and holds the lock until
+    # then. mmdebstrap ignores SIGTERM while apt is running.
+    enclosed = ["setpriv", "--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    own_mounts = [*mounts.OWN[1:], *mounts.ENTER]
+    run([*enclosed, *own_mounts, *command], timeout=900, keep_open=[lock])
 
 
 def _programs_in(etcd: str) -> list[Path]:
