@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
-from dataclasses import asdict
-
+import execnet
 import pytest
 
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.wording import LogAdvice
 from requorum.plugin.scheduling import runner
 from requorum.problems import Evidence, Problem
 
@@ -37,7 +36,6 @@ def test_a_flag_that_gives_up_nothing_needs_no_evidence():
 
 
 def test_the_evidence_reaches_the_controller_from_a_worker():
-    problem = Problem("code", "a", "It fails.", "Decide.", Decisions(survivor="a"), Evidence.MISSING_DATA)
-    sent = json.dumps(asdict(problem, dict_factory=runner._encode_fields))
-    received = runner._decode_problem(json.loads(sent))
-    assert (received.evidence, received.remedy) == (Evidence.MISSING_DATA, "Decide.")
+    problem = Problem("code", "a", "It fails.", LogAdvice("Look."), Decisions(survivor="a"), Evidence.MISSING_DATA)
+    sent = execnet.dumps(runner._encode(problem))
+    assert runner._decode_problem(execnet.loads(sent)) == problem

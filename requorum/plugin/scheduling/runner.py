@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
 from typing import Any
 
 import pytest
@@ -86,9 +86,15 @@ def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
     return Failure(**fields | {"problems": problems}), run_changes
 
 
-def _encode_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a dataclass's fields in a form that an xdist worker can send."""
-    return {name: value.name if isinstance(value, Evidence) else value for name, value in fields}
+def _encode(value: Any) -> Any:
+    """Return a failure, or a part of one, in the built-in types that an xdist worker can send."""
+    if dataclasses.is_dataclass(value):
+        return {field.name: _encode(getattr(value, field.name)) for field in dataclasses.fields(value)}
+    if isinstance(value, tuple):
+        return tuple(map(_encode, value))
+    if isinstance(value, Evidence):
+        return value.name
+    return str(value) if isinstance(value, str) else value  # A subclass, such as LogAdvice, cannot be sent.
 
 
 def _decode_problem(fields: dict[str, Any]) -> Problem:
@@ -336,7 +342,7 @@ class StepRunner:
         changed = describe_run_changes(self.run.journal)
         if isinstance(error, StepFailedError):
             block = error.failure.block(changed)
-            setattr(report, _FAILURE, (asdict(error.failure, dict_factory=_encode_fields), changed))
+            setattr(report, _FAILURE, (_encode(error.failure), changed))
         elif isinstance(error, RemoteError):
             heading = f"The step failed on {error.host}."
             block = failure_block(

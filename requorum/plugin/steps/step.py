@@ -274,7 +274,8 @@ def _with_logged_errors(failure: Failure, run: Run) -> Failure:
             if ended.ending and ended.ending.at > facts.machine.clock:
                 return replace(failure, details=(*failure.details, describe_ending(ended)))
             log = run.remotes[facts.name].run(service_log.ERRORS_COMMAND, seconds=15).stdout
-            errors = [one for one in service_log.parse_errors(log) if one not in failure.found]
+            running = next(iter(run.surveyor.again(facts, "process").processes), None)
+            errors = [one for one in service_log.parse_errors(log, running) if one not in failure.found]
     quoted = "\n  ".join(
         ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
     )

@@ -13,6 +13,7 @@ import pytest
 
 from requorum.api import becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.journal.records import WaitBegan
+from requorum.diagnosis.wording import LogAdvice
 from requorum.engine.run import Run
 from requorum.facts.state import ending
 from requorum.facts.state.service_log import ERRORS_COMMAND
@@ -21,7 +22,7 @@ from requorum.plugin.steps.failure import StepFailedError
 from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.problems import Problem
 from requorum.remote import RemoteError
-from tests.unit.builders import inventory, name, stopped, survey
+from tests.unit.builders import inventory, leaderless, name, stopped, survey
 from tests.unit.local_shell import LocalShell, stand_in
 
 NO_SPACE = Problem("no-space", "a", "/backup is full.", "Free space in /backup.")
@@ -55,11 +56,13 @@ def test_the_failure_block_of_require() -> None:
     ]
 
 
-@pytest.mark.parametrize(("advice", "is_quoted"), [("journalctl -u etcd", True), ("df -h", False)])
+@pytest.mark.parametrize(("advice", "is_quoted"), [(LogAdvice("Look."), True), ("journalctl -u etcd", False)])
 def test_a_failure_quotes_the_log_that_it_refers_to(
     run: Run, monkeypatch: pytest.MonkeyPatch, advice: str, is_quoted: bool
 ) -> None:
     log = '90 90\n1970-01-01T00:01:00Z {"level":"warn","msg":"prober failed","error":"no route"}'
+    log += "\n1970-01-01T00:00:40Z error of an earlier process"
+    monkeypatch.setattr(type(run.surveyor), "again", lambda *_: leaderless(0))
     fake_outputs = {ERRORS_COMMAND: SimpleNamespace(stdout=log)}
     fake_outputs[ending.COMMAND] = SimpleNamespace(stdout="")
     monkeypatch.setattr(run.remotes[name(0)], "run", lambda command, seconds: fake_outputs[command])
@@ -68,6 +71,7 @@ def test_a_failure_quotes_the_log_that_it_refers_to(
     with pytest.raises(StepFailedError) as failed, precondition("it is ready", otherwise=advice):
         require([NO_SPACE])
     assert ("prober failed: no route" in failed.value.failure.found) is is_quoted
+    assert "earlier process" not in failed.value.failure.found
 
 
 @pytest.mark.parametrize(("later", "is_shown"), [(5, True), (-5, False)])
@@ -75,10 +79,11 @@ def test_a_failure_says_how_etcd_has_ended_since_the_survey(run, monkeypatch, la
     facts = stopped(0)
     found = ending.Ending(facts.machine.clock + later, signal="KILL", memory_limit=2**26)
     monkeypatch.setattr(type(run.surveyor), "ending", lambda *_: found)
+    monkeypatch.setattr(type(run.surveyor), "again", lambda *_: facts)
     monkeypatch.setattr(run.remotes[name(0)], "run", lambda command, seconds: SimpleNamespace(stdout=""))
     run.survey = survey(facts)
     set_current_step(StepContext(run, "test_x", name(0)))
-    with pytest.raises(StepFailedError) as failed, precondition("it is ready", otherwise="journalctl -u etcd"):
+    with pytest.raises(StepFailedError) as failed, precondition("it is ready", otherwise=LogAdvice("Look.")):
         require([NO_SPACE])
     assert ("Its memory limit is 64 MiB" in failed.value.failure.found) is is_shown
 
