@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import cache
 from pathlib import Path
 
 _PACKAGE = Path(__file__).resolve().parent
@@ -19,6 +20,12 @@ SALVAGE_STEPS = "test_salvage.py"
 
 def has_steps(file: str) -> bool:
     return (ROOT / "runbook" / file).is_file()
+
+
+@cache
+def shell_script(path: str) -> str:
+    """Return the source of one of the library's shell scripts, given its path below the package."""
+    return (_PACKAGE / path).read_text(encoding="utf-8")
 
 
 def cache_directory() -> Path:

@@ -11,9 +11,9 @@ import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from urllib.parse import urlsplit
 
+from requorum.bundle import shell_script
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.machine.process import Process
 from requorum.facts.network import peers
@@ -80,7 +80,7 @@ def command(conf: EtcdConfig, process: Process, *, may_have_leader: bool) -> str
         arguments += [f"advertised={url}" for url in advertised]
         arguments += [f"listen={url}" for url in listening if url not in advertised]
         arguments += [f"metrics={url}" for url in metrics]
-    script = Path(__file__).with_suffix(".sh").read_text()
+    script = shell_script("facts/machine/running.sh")
     return f"#: ask the running etcd\npid={process.pid}{CTL}{peers.ASK}set -- {shlex.join(arguments)}\n{script}"
 
 
