@@ -318,7 +318,8 @@ def drop_finished_markers(survey: Survey) -> dict[str, HostFacts | UnreachableHo
         """Return whether the recovery never forced, and the cluster has since regained quorum and lost it again."""
         forced = survivor.forced_by is not None and survivor.forced_by.recovery >= marker.recovery
         elected_since = survivor.data is not None and 0 < marker.term < survivor.data.last_term
-        return elected_since and not forced and not survivor.api.is_healthy and marker.recovery not in still_fencing
+        has_quorum = survivor.api.is_healthy or survivor.serves_others
+        return elected_since and not forced and not has_quorum and marker.recovery not in still_fencing
 
     def has_ended(facts: HostFacts, marker: Marker) -> bool:
         if is_outdated(facts, marker, reached_hosts(survey)):

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.facts.host import HostFacts
@@ -71,3 +72,8 @@ def test_anything_else_needs_one(examine, hosts):
 def test_an_earlier_runbook_needs_one(examine, monkeypatch):
     monkeypatch.setattr("requorum.bundle.has_steps", lambda file: file != "test_without_login.py")
     assert not examine([denying(0), denying(1), stopped(2)]).may_continue
+
+
+def test_an_interrupted_start_is_resumed_after_its_election(examine):
+    hosts = survey(*(denying(n, marker=replace(STARTING, term=1)) for n in range(3)))
+    assert examine(drop_finished_markers(hosts).values()).acts
