@@ -194,7 +194,7 @@ def restart_with_quota(
     with precondition(
         "the other members are a quorum, if the cluster is large enough for that",
         after=after,
-        otherwise="Bring the missing members up, or declare their hosts lost with --lost HOST. Then rerun.",
+        otherwise="Bring the missing members up. Then rerun.",
     ):
         listed = host.etcd.members
         assert len(peers) >= min(listed.quorum, len(listed.voters) - 1), f"{len(peers) + 1} members are running."

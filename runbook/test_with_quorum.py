@@ -45,7 +45,7 @@ def test_same_data(cluster: Cluster) -> None:
     """Quorum does not imply equal data: an emptied member may have rejoined under its old ID (etcd issue 10254)."""
     with precondition(
         "all healthy members have the same hash",
-        otherwise="Rerun to compare them again. If they still differ, name the wrong member with `--replace HOST`.",
+        otherwise="Rerun to compare them again. If they still differ, that run shows how to repair them.",
     ):
         if cluster.diagnosis.other_cluster:  # Its hosts are healthy too, and are known to differ.
             # An interrupted run may have left the survivor stopped.

@@ -170,11 +170,11 @@ def test_wrapper_that_exits_silently_is_not_blamed_on_the_data(lab3: Lab) -> Non
         unit = "[Service]\nExecStart=\nExecStart=/usr/local/bin/wrapper\nRestart=no\n"
         put(lab3, host, "/etc/systemd/system/etcd.service.d/exit.conf", unit)
         lab3.run(host, "systemctl daemon-reload")
-    says = ["exited with status 3", "the cause is outside the data", "--survivor etcd-0"]
+    says = ["exited with status 3", "the cause is outside the data"]
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
     lab3.run("etcd-1", f"rm {flaw}")
-    says = ["the cause is outside the data", "--replace etcd-2"]
-    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says[:1])
+    says = ["the cause is outside the data"]
+    assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
     lab3.wait_healthy(["etcd-0", "etcd-1"])
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="unfinished", says=says)
     assert_outcome(run(lab3, "--replace", "etcd-2.example.com"), exit=0, outcome="recovered", verdict="degraded")
@@ -194,8 +194,8 @@ def test_survivor_is_forced_after_a_start_that_has_not_helped(lab3: Lab) -> None
         unit = "[Service]\nExecStartPre=/usr/bin/test ! -e /var/lib/etcd/member/old\n"
         put(lab3, host, "/etc/systemd/system/etcd.service.d/exit.conf", unit)
         lab3.run(host, "systemctl daemon-reload")
-    says = ["the cause is outside the data", "--survivor etcd-0"]
+    says = ["the cause is outside the data"]
     assert_outcome(run(lab3), exit=1, outcome="failed", verdict="restartable", says=says)
     done = run(lab3, "--survivor", "etcd-0.example.com", "--accept-loss")
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=["is your choice"])
     assert_cluster_complete(lab3, writes)

@@ -30,6 +30,8 @@ def check_links(names: Collection[str], hosts: Sequence[HostFacts]) -> list[Prob
         table = format_table(link for link, causes in failed.items() if not causes)
         summary = lines("Some members cannot reach each other's peer URLs:", table)
         remedy = "Correct the firewall, route, name or certificate behind each failure, then rerun. The data is intact."
+        if any(link.outcome is Outcome.SILENT for link, causes in failed.items() if not causes):
+            remedy = lines("If a connection gets no response, large packets may be dropped. Check the MTU.", remedy)
         problems.append(Problem("peer-port-blocked", "", summary, remedy))
     return problems
 

@@ -20,6 +20,9 @@ from requorum.parsing.secrets import HARMLESS_SETTINGS
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
 
+_RESTART = "To apply that, restart one member at a time."
+_NO_RESTART = "That applies from etcd's next start. Requorum could not establish that a restart is safe now."
+
 
 def is_in_quorum(facts: HostFacts) -> bool:
     """Return whether a member is part of a quorum, although it does not serve at an advertised client URL."""
@@ -34,19 +37,24 @@ def describe_quorum_of(facts: HostFacts) -> str:
         return ""
     if facts.running.serving_urls:
         return f"It is part of a quorum: it serves a linearizable read at {facts.running.serving_urls[0]}."
-    return f"It is part of a quorum: its metrics at {facts.running.committing_urls[0]} show a leader that works."
+    return f"It is part of a quorum: {facts.running.committing_urls[0]} shows a leader, and good health or new commits."
 
 
-def check_process(facts: HostFacts) -> list[Problem]:
-    """Return the cause that the running process has shown, if there is one."""
+def check_process(facts: HostFacts, *, may_restart: bool) -> list[Problem]:
+    """Return the cause that the running process has shown, if there is one.
+
+    Args:
+        may_restart: No other host makes it dangerous to restart this member.
+    """
     running = facts.running
     if running is None:
         return []
+    restart = _RESTART if may_restart and _is_restart_safe(facts) else _NO_RESTART
     if running.is_at_file_limit:
-        return [_file_limit_problem(facts, running)]
-    if is_in_quorum(facts):
+        return [_file_limit_problem(facts, running, restart)]
+    if is_in_quorum(facts) or running.is_client_port_closed:
         return [_client_url_problem(facts, running)]
-    return [] if running.has_quorum else _check_proxy(facts, running)
+    return [] if running.has_quorum else _check_proxy(facts, running, restart)
 
 
 def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may_restart: bool) -> Problem:
@@ -92,7 +100,7 @@ def _advise_reading(facts: HostFacts) -> str:
     )
 
 
-def _file_limit_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
+def _file_limit_problem(facts: HostFacts, running: RunningEtcd, restart: str) -> Problem:
     """Return the problem without the present counts. They differ between hosts, and would keep it from being merged."""
     clients = Counter(running.clients)
     summary = f"etcd accepts no new client, because it has reached its limit on open files ({running.file_limit})."
@@ -106,8 +114,8 @@ def _file_limit_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
     remedy = lines(
         "Stop or correct the client that holds the connections. On the client's host, this shows its process:",
         command(f"ss -tnp '( {ports} )'"),
-        f"If the connections are needed, raise the limit (LimitNOFILE or ulimit) in {definition_of(facts)}, "
-        "and restart one member at a time.",
+        f"If the connections are needed, raise the limit (LimitNOFILE or ulimit) in {definition_of(facts)}.",
+        restart,
     )
     return Problem("connection-limit", facts.name, summary, remedy)
 
@@ -115,7 +123,6 @@ def _file_limit_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
 def _client_url_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
     summary = lines(
         *map(_describe_failed_url, running.failed_urls),
-        "The member works with its peers, and its data is intact.",
         _describe_process(facts),
         quote_errors(facts),
     )
@@ -136,7 +143,7 @@ def _describe_failed_url(failed: FailedUrl) -> str:
     return f"etcd does not serve clients at {failed.url}: {result}."
 
 
-def _check_proxy(facts: HostFacts, running: RunningEtcd) -> list[Problem]:
+def _check_proxy(facts: HostFacts, running: RunningEtcd, restart: str) -> list[Problem]:
     """Return a problem if Go's rules send requests for a peer to a proxy. Requorum's own probes use none."""
     environment = running.environment
     exemptions = (environment.get("NO_PROXY") or environment.get("no_proxy", "")).split(",")
@@ -158,7 +165,7 @@ def _check_proxy(facts: HostFacts, running: RunningEtcd) -> list[Problem]:
     remedy = lines(
         "Remove the proxy from etcd's environment, or add the addresses of all members to NO_PROXY there.",
         f"If {definition_of(facts)} does not set it, look at systemd's DefaultEnvironment and at the container engine.",
-        "Then restart one member at a time.",
+        restart,
     )
     return [Problem("peer-proxy", facts.name, summary, remedy)]
 
@@ -182,6 +189,8 @@ def _is_exempt(url: str, exemptions: Sequence[str]) -> bool:
 def _describe_status(facts: HostFacts) -> str:
     if shown := describe_quorum_of(facts):
         return shown
+    if facts.hung_process:
+        return "It hangs. Something may be freezing it, or blocking its log output."
     status = facts.api.status
     if status is None:
         return "It does not report its status."
@@ -233,7 +242,7 @@ def _is_restart_safe(facts: HostFacts) -> bool:
         return False
     if any(process.only_open or not process.uses_data_of(facts.conf) for process in facts.processes):
         return False
-    if facts.data is None or facts.data.error or facts.data.crash or facts.move:
+    if facts.data is None or (facts.data.error and not facts.data.busy) or facts.data.crash or facts.move:
         return False
     advisor = facts.advisor
     return not (down_reasons(facts) or advisor.restart_obstacles(facts) or advisor.stray_processes(facts))

@@ -9,11 +9,12 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 
 from requorum.diagnosis.ending import causes_of, describe_ending, remedy_for
 from requorum.diagnosis.preflight.links import check_links
 from requorum.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
-from requorum.diagnosis.preflight.running import is_in_quorum, quote_errors
+from requorum.diagnosis.preflight.running import is_in_quorum, quote_errors, unknown_cause_problem
 from requorum.diagnosis.preflight.start_failures import check_not_masked, check_ownership, down_reasons
 from requorum.diagnosis.wording import lines
 from requorum.etcd.config.editable import checksums
@@ -186,6 +187,8 @@ def exit_problem(facts: HostFacts, reason: str = "") -> Problem:
         summary = lines(ended, f"Its data is at fault: {data.crash.message if data.crash else data.error}")
         remedy = "The member has to be replaced, or the cluster rebuilt. Rerun to see that plan."
         return Problem(EXITS, facts.name, summary, remedy)
+    if facts.hung_process:  # Its last end was Requorum's own attempt to restart it.
+        return replace(unknown_cause_problem([facts], has_quorum=True, may_restart=False), code=EXITS)
     finding = "Nothing shows that its data is at fault."
     if data and data.trial and data.trial.has_started:
         finding = "A copy of its data starts in a sandbox, so the cause is outside the data."

@@ -442,7 +442,8 @@ def _is_accounted_for(voter: ClassifiedMember, survivor: Candidate) -> bool:
     if (data.cluster_id, data.node_id) != (survivor.cluster_id, voter.member.id):
         return False
     is_contradicted = data.crash is not None and not data.crash.is_damaged
-    is_cut_short = data.log.torn or data.last_committed > data.log.last_index
+    has_end = data.log.end.offset < data.log.end.size  # etcd keeps zeros after the records of its newest segment.
+    is_cut_short = not has_end or data.log.torn or data.last_committed > data.log.last_index
     return not is_contradicted and not is_cut_short and data.last <= survivor.last_keepable
 
 

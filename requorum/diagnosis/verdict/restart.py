@@ -41,6 +41,7 @@ from requorum.diagnosis.verdict.unreachable import (
     unreachable_member_problem,
 )
 from requorum.diagnosis.wording import lines, names_of, rerun_with, salvage_command, selection
+from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.facts.host import HostFacts
 from requorum.facts.state.api import Member, MemberList
 from requorum.problems import REBUILD, Evidence, Problem
@@ -139,7 +140,7 @@ def check_forceable(outage: Outage) -> list[Problem]:
     causes += [problem for facts in startable if not is_stopped(facts) for problem in down_reasons(facts)]
     if hosts.inventory.decisions.survivor:
         return causes
-    if causes := _add_own_causes(causes, intact):
+    if causes := _add_own_causes(causes, intact, hosts):
         return causes
     if not can_form_quorum:
         return [_cannot_continue_problem(outage, [facts for facts in intact if facts not in startable])]
@@ -155,7 +156,7 @@ def find_chosen_force(outage: Outage) -> ChosenForce | None:
     if not hosts.inventory.decisions.survivor or not _can_form_quorum(outage):
         return None
     startable = list(_find_startable(outage).values())
-    causes = _add_own_causes([], startable)
+    causes = _add_own_causes([], startable, hosts)
     if not causes and not any(map(is_to_start, startable)):
         causes = _describe_unknown_cause(startable, hosts)
     verdict = Verdict.DEGRADED if any(map(is_in_quorum, startable)) else Verdict.RESTARTABLE
@@ -167,20 +168,37 @@ def _can_form_quorum(outage: Outage) -> bool:
     return len(startable & without_moved(outage).intact) >= outage.quorum
 
 
-def _add_own_causes(causes: list[Problem], members: list[HostFacts]) -> list[Problem]:
+def _add_own_causes(causes: list[Problem], members: list[HostFacts], hosts: Hosts) -> list[Problem]:
     """Add what the members' processes show. For a member that exits, that replaces any other cause."""
     exits = {facts.name: exit_problem(facts) for facts in members if is_exiting(facts)}
     explained = {problem.host for problem in causes}
-    shown = [problem for facts in members if facts.name not in explained for problem in check_process(facts)]
+    shown = []
+    for facts in members:
+        if facts.name not in explained:
+            shown += check_process(facts, may_restart=can_restart(facts, hosts))
     return [*exits.values(), *(problem for problem in (*shown, *causes) if problem.host not in exits)]
 
 
 def _describe_unknown_cause(members: list[HostFacts], hosts: Hosts) -> list[Problem]:
-    """Advise no restart beside another history or an emptied voter, which could win the election that follows."""
-    emptied = [facts for facts in hosts.current if facts.name in hosts.having(Standing.EMPTY) and not facts.fenced]
-    has_rivals = bool(hosts.having(Standing.APART) or hosts.stale or emptied)
-    may_restart = not has_rivals and not any(map(has_failed, members))
+    may_restart = all(can_restart(facts, hosts) and not has_failed(facts) for facts in members)
     return [unknown_cause_problem(members, has_quorum=bool(hosts.healthy), may_restart=may_restart)]
+
+
+def can_restart(member: HostFacts, hosts: Hosts) -> bool:
+    """Return whether the other hosts allow the advice to restart a member.
+
+    Another history or an emptied voter could win the election that follows, and a working quorum may need this member.
+    """
+    emptied = [facts for facts in hosts.current if facts.name in hosts.having(Standing.EMPTY) and not facts.fenced]
+    if hosts.having(Standing.APART) or hosts.stale or emptied:
+        return False
+    others = [facts for facts in hosts.current if facts.name != member.name]
+    working = [facts for facts in others if facts.api.is_healthy or is_in_quorum(facts)]
+    voters = len(voters_of(member.data.members)) if member.data else 0
+    voters = voters or len(hosts.survey)  # A database that is being written to has no readable member list.
+    if voters == 1 or not (working or is_in_quorum(member)):
+        return True
+    return len(working) >= quorum_of(voters)
 
 
 def _cannot_continue_problem(outage: Outage, unfit: list[HostFacts]) -> Problem:
@@ -230,7 +248,7 @@ def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
     causes = [*down_reasons(facts), *check_running([facts], hosts.current)]
     if is_exiting(facts):
         return [exit_problem(facts)]
-    return _add_own_causes(causes, [facts]) or _describe_unknown_cause([facts], hosts)
+    return _add_own_causes(causes, [facts], hosts) or _describe_unknown_cause([facts], hosts)
 
 
 def stopped_members(quorum: Quorum) -> tuple[str, ...]:

@@ -30,7 +30,7 @@ from requorum.diagnosis.preflight.stopped import check_running, is_stopped, is_t
 from requorum.diagnosis.verdict.data_loss import unaccepted_losses
 from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
-from requorum.diagnosis.verdict.restart import can_leave_unreachable, check_failed_member
+from requorum.diagnosis.verdict.restart import can_leave_unreachable, can_restart, check_failed_member
 from requorum.diagnosis.verdict.survivor import ask_for_salvage
 from requorum.diagnosis.verdict.unreachable import (
     addresses_of_host,
@@ -309,8 +309,10 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
 
 def quorum_at_other_url(hosts: Hosts) -> list[Problem]:
     """Return why members that are in a quorum do not serve their clients."""
-    members = filter(is_in_quorum, hosts.current)
-    return [problem for facts in members for problem in check_certificates(facts) or check_process(facts)]
+    problems = []
+    for facts in filter(is_in_quorum, hosts.current):
+        problems += check_certificates(facts) or check_process(facts, may_restart=can_restart(facts, hosts))
+    return problems
 
 
 def quorum_on_v2_api(hosts: Hosts) -> list[Problem]:
@@ -528,7 +530,7 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
 
 def _writing_problem(facts: HostFacts) -> Problem:
     if is_in_quorum(facts):
-        return check_process(facts)[0]
+        return check_process(facts, may_restart=False)[0]
     return Problem(
         "writing-but-not-responding",
         facts.name,

@@ -6,11 +6,13 @@ import re
 import shlex
 from pathlib import PurePosixPath
 
+from requorum.decisions import Decisions
+from requorum.diagnosis.wording import rerun_with
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
 from requorum.engine.survey.member_data import fetched_store
 from requorum.etcd.storage.errors import DataError
 from requorum.parsing.backup_names import SUMS
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.remote import UnexpectedOutputError, harmless
 
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)
@@ -63,11 +65,14 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
         return etcd.snapshot_revision(str(database)), ""
     except UnexpectedOutputError as error:
         failure = error.found
-    advice = (
-        f"{discard_advice(database.parents[2] if database.name == 'db' else database.parent)}\n"
-        "If the new copy fails too, the member's own database is damaged.\n"
-        f"In that case rerun with `--replace {etcd.name}` to use another member."
-    )
+    advice = discard_advice(database.parents[2] if database.name == "db" else database.parent)
+    replacement = Decisions(replace=(etcd.name,))
+    damage = Problem("data-damaged", etcd.name, failure, advice, evidence=Evidence.DAMAGED_DATA)
+    advice = damage.offering(
+        replacement,
+        "If the new copy fails too, the member's own database is damaged.",
+        f"In that case {rerun_with(replacement)} to use another member.",
+    ).remedy
     if _reports_damage(failure):
         raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
     try:

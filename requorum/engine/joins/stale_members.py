@@ -187,7 +187,11 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
 
 
 def _verdict_changed(diagnosis: Diagnosis, cause: Sequence[str] = ()) -> Problem:
-    lines = [*cause, f"The verdict is now: {diagnosis.verdict.value}.", *(() if diagnosis.advice else diagnosis.proof)]
+    lines = [
+        *cause,
+        f"The verdict is now: {diagnosis.reported_verdict.value}.",
+        *(() if diagnosis.advice else diagnosis.proof),
+    ]
     return Problem("verdict-changed", "", "\n".join(lines), "\n".join([*diagnosis.advice, do_not_force_advice()]))
 
 

@@ -180,7 +180,8 @@ class Surveyor:
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
             reached |= each(nearby, "data", lambda name: self._with_nearby_data(reached[name], with_data))
-        reached |= self._with_links(reached)
+        probed = self._with_links(reached)
+        reached |= probed
         if any(reached[name].processes for name in unhealthy):
             # A running member may have received entries since. Ask the quorum again, so that it does not seem to be behind.
             others = [name for name in reached if name not in unhealthy]
@@ -190,6 +191,8 @@ class Surveyor:
             is_brief = not before and set() < found.keys() - reached.keys() <= self.probed_earlier
             seconds = BRIEF_SECONDS if is_brief else _seconds_to_probe(reached, before)
             reached |= self._with_listening_peers(reached, seconds)
+            if not probed:  # The members on unreachable hosts may have turned out to be running.
+                reached |= self._with_links(reached)
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
 
     def _each_host(self, read: Callable[[str], HostFacts | UnreachableHost]) -> dict[str, HostFacts | UnreachableHost]:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
+from requorum.decisions import Decisions
 from requorum.etcd.config import env_file
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.manifest import ManifestSource
@@ -38,14 +39,14 @@ from requorum.facts.deployment.foreign import rootless
 from requorum.facts.deployment.offline import advise_salvage
 from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 
 _SET_UNIT = "Set `unit: {}` in the inventory, under `etcd` for all hosts or under this host in etcd.hosts."
 _IF_REPROVISIONED = (
     "If the host was reprovisioned, install and configure etcd like on the other members, with its own name and "
-    "addresses. It will then join.\n"
-    "Or name it with `--lost` to go on without it. Any data left on its disks is then ignored and lost."
+    "addresses. It will then join."
 )
+_OR_LOST = "Or name it with `--lost` to go on without it. Any data left on its disks is then ignored and lost."
 _IF_NODE_REINSTALLED = (
     "If this kubeadm node was reinstalled, name it with `--lost` and rerun. When the cluster is back, "
     "delete its Node object and add it again with `kubeadm join --control-plane`."
@@ -390,7 +391,13 @@ def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
     else:
         remedy = _IF_REPROVISIONED
     is_blank = not (found.processes or found.data)
-    return DiscoveryError(Problem("config-missing", host, summary, remedy), is_blank=is_blank)
+    return _as_error(Problem("config-missing", host, summary, remedy), _OR_LOST, is_blank=is_blank)
+
+
+def _as_error(problem: Problem, *without_host: str, is_blank: bool) -> DiscoveryError:
+    """Return the error for a problem. The advice `without_host` is added only if the host has no data."""
+    problem = replace(problem, evidence=Evidence.MISSING_DATA if is_blank else None)
+    return DiscoveryError(problem.offering(Decisions(lost=(problem.host,)), *without_host), is_blank=is_blank)
 
 
 def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
@@ -416,11 +423,9 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
             "If this cluster's etcd is external, list its hosts under etcd.hosts instead."
         )
     is_blank = not (found.processes or found.data)
-    if is_blank:
-        lost = f"Or rerun with `--lost {host}` to go on without it."
-        remedy = f"{remedy}\n{lost}" if moved else f"{_IF_NODE_REINSTALLED}\n{remedy}"
+    lost = f"Or rerun with `--lost {host}` to go on without it." if moved else _IF_NODE_REINSTALLED
     remedy += f"\nIf a unit starts etcd here: {_SET_UNIT.format('NAME')}"
-    return DiscoveryError(Problem("manifest-missing", host, summary, remedy), is_blank=is_blank)
+    return _as_error(Problem("manifest-missing", host, summary, remedy), lost, is_blank=is_blank)
 
 
 def _without_unit(host: str, found: Discovered) -> DiscoveryError:
@@ -440,9 +445,6 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
     remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT.format('NAME')}\n"
     remedy += f"{_IF_COMPOSE}\n" if found.has_docker else ""
-    remedy += (
-        "Otherwise, restore etcd's unit and configuration."
-        if found.data
-        else f"{_IF_REPROVISIONED}\n{_IF_NODE_REINSTALLED}"
-    )
-    return DiscoveryError(Problem("etcd-not-found", host, summary, remedy), is_blank=not found.data)
+    remedy += "Otherwise, restore etcd's unit and configuration." if found.data else _IF_REPROVISIONED
+    problem = Problem("etcd-not-found", host, summary, remedy)
+    return _as_error(problem, _OR_LOST, _IF_NODE_REINSTALLED, is_blank=not found.data)

@@ -61,6 +61,12 @@ class RunningEtcd:
         return bool(self.serving_urls or self.committing_urls)
 
     @property
+    def is_client_port_closed(self) -> bool:
+        """Whether the process is there, but no connection to it is possible. Even without a leader, etcd listens."""
+        outcomes = {failed.outcome for failed in self.failed_urls}
+        return bool(self.file_limit and outcomes) and outcomes <= {Outcome.UNREACHABLE, Outcome.REFUSED}
+
+    @property
     def is_at_file_limit(self) -> bool:
         """Whether its limit on open files keeps it from accepting another client."""
         if not self.file_limit:

@@ -9,6 +9,7 @@ from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.changes.restart import EXITED
 from requorum.diagnosis.preflight.hosts import check_not_forced
 from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem
+from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
@@ -86,7 +87,10 @@ class Starter:
     def _probe(self) -> list[HostFacts]:
         cluster, found = self._cluster, self._cluster.diagnosis
         names = [f.name for f in cluster.reached if f.name in {*found.members, *found.to_start} - {*self._without}]
-        hosts = [cluster.member(name).read_facts("process", "api", "mark", "conf", "certificates") for name in names]
+        hosts = [
+            cluster.member(name).read_facts("process", "api", "mark", "conf", "certificates", "machine")
+            for name in names
+        ]
         return list(probe_members(cluster.run.remotes, hosts).values())
 
     def _explain_timeout(self, executor: Executor) -> list[Problem]:
@@ -96,11 +100,14 @@ class Starter:
         if self._cluster.diagnosis.lacks_login:
             without_quorum = self.find_members_without_quorum()
             failed = [facts for facts in failed if facts.name in without_quorum]
-        if causes := [*check_running(failed, hosts), *(cause for facts in failed for cause in check_process(facts))]:
+        causes = check_running(failed, hosts)
+        for facts in failed:
+            causes += down_reasons(facts) or check_process(facts, may_restart=False)
+        if causes:
             return causes
         started = [facts for facts in failed if facts.name in self._started_at]
-        if exits := {facts.name: describe_failure(facts) for facts in started if is_stopped(facts)}:
-            return self._explain(executor, exits)
+        if exited := [facts for facts in started if is_stopped(facts) and not facts.hung_process]:
+            return self._explain(executor, {facts.name: describe_failure(facts) for facts in exited})
         if not started:
             return []
         for facts in started:

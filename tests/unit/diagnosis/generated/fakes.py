@@ -55,6 +55,7 @@ from tests.unit.diagnosis.generated.model import LOCALHOST, Disk, Entry, Host, P
 KEPT_ENTRIES = 60
 """The length of a purged WAL. It overlaps with that of a lagging member, but not with that of a reverted one."""
 DB_BYTES = 20480
+SEGMENT_BYTES = 64_000_000
 
 
 def name_of(host: Host) -> str:
@@ -325,7 +326,7 @@ def _log(disk: Disk, entries: dict[int, Entry]) -> Log:
         node_id=disk.member.id, cluster_id=disk.cluster, term=term, vote=0, commit=disk.commit,
         commit_term=entries[disk.commit].term, first_index=first, last_index=last, last_term=term, torn=False,
         stale=False, snapshot_index=snapshot[0], snapshot_term=snapshot[1], conf_changes=changes, needs_more=False,
-        end=LogEnd("", 0, 0, 0), is_restored=is_restored, snapshots=frozenset({snapshot}),
+        end=LogEnd("", 0, 0, SEGMENT_BYTES), is_restored=is_restored, snapshots=frozenset({snapshot}),
         read_from=first if first > 1 else 0,
     )  # fmt: skip
 

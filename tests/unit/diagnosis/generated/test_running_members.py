@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.loss import Unread
 from tests.unit.builders import name
-from tests.unit.diagnosis.generated import test_properties
+from tests.unit.diagnosis.generated import fakes, test_properties
 from tests.unit.diagnosis.generated.adapter import recover
 from tests.unit.diagnosis.generated.fakes import name_of
 from tests.unit.diagnosis.generated.model import OBSTACLES, World
@@ -97,3 +97,23 @@ def test_a_force_that_is_needed_is_not_called_a_choice():
 )
 def test_the_loss_is_unknown_only_if_a_wal_was_not_read(state, unread):
     assert unread.value in "\n".join(recover(state).messages)
+
+
+def test_a_wal_without_its_end_accounts_for_nothing(monkeypatch):
+    monkeypatch.setattr(fakes, "SEGMENT_BYTES", 0)
+    assert Unread.UNKNOWN.value in "\n".join(recover.__wrapped__("current damaged damaged").messages)
+
+
+@pytest.mark.parametrize(
+    ("state", "is_advised"),
+    [
+        ("current:leak current:leak current:leak", True),
+        ("current current:leak current:off", False),
+        ("current:leak current:leak empty", False),
+        ("current:leak current:hidden current:hidden", False),
+    ],
+)
+def test_no_restart_is_advised_for_a_member_that_the_quorum_may_need(state, is_advised):
+    outcome = recover(state)
+    assert "connection-limit" in outcome.codes
+    assert ("restart one member at a time" in flat(outcome.output)) == is_advised

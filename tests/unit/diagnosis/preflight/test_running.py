@@ -8,7 +8,7 @@ import pytest
 
 from requorum.diagnosis.preflight.running import check_process, unknown_cause_problem
 from requorum.facts.machine.process import OpenFile, Process
-from requorum.facts.machine.running import RunningEtcd
+from requorum.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.facts.network.peers import Link, Outcome
 from requorum.facts.state.service_log import parse_errors
 from tests.unit import builders
@@ -28,7 +28,7 @@ from tests.unit import builders
 def test_a_proxy_is_named_only_if_it_applies_to_a_peer(host, environment, is_blamed):
     link = Link("a", "b", f"https://{host}:2380", Outcome.ANSWERED)
     facts = replace(builders.leaderless(0), links=(link,), running=RunningEtcd(environment=environment))
-    assert [problem.code for problem in check_process(facts)] == ["peer-proxy"] * is_blamed
+    assert [problem.code for problem in check_process(facts, may_restart=True)] == ["peer-proxy"] * is_blamed
 
 
 @pytest.mark.parametrize(
@@ -45,6 +45,13 @@ def test_a_restart_is_offered_only_if_it_keeps_the_member(process, is_offered):
     assert (
         "systemctl restart" in unknown_cause_problem([facts], has_quorum=True, may_restart=True).remedy
     ) == is_offered
+
+
+@pytest.mark.parametrize(("outcome", "is_named"), [(Outcome.UNREACHABLE, True), (Outcome.SILENT, False)])
+def test_a_closed_client_port_is_named_even_without_a_known_quorum(outcome, is_named):
+    running = RunningEtcd(failed_urls=(FailedUrl(builders.client(0), outcome),), file_limit=1024)
+    problems = check_process(replace(builders.leaderless(0), running=running), may_restart=True)
+    assert [problem.code for problem in problems] == ["client-url-not-serving"] * is_named
 
 
 def logged(*lines: tuple[int, str]) -> str:

@@ -12,7 +12,6 @@ from requorum.changes.files import RemoveFile, RestoreFile
 from requorum.changes.service import ReloadUnits, RunEtcd
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
-from requorum.diagnosis.verdict.unreachable import with_login_advice
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.wal.log import ConfChange
 from requorum.facts import marker as markers
@@ -249,7 +248,7 @@ def test_unreachable_host_may_be_fenced() -> None:
     assert f"{name(2)} is unreachable" in declared_lost.left[0]
     login_refused = plan_for(SURVIVOR, OTHERS[0], unreachable(2, alive=True), lost=(2,))
     assert not login_refused.acts
-    assert with_login_advice(unreachable(2, alive=True)) in login_refused.advice[0]
+    assert f"power it off and rerun with `--lost {name(2)}`" in login_refused.advice[0]
     assert "If it will not come back" not in login_refused.advice[0], "it is already declared lost"
 
 
