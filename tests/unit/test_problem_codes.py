@@ -39,13 +39,14 @@ def offers_in(source: str) -> set[tuple[str, str]]:
         assigned = [(ast.unparse(n.targets[0]), n.value) for n in ast.walk(scope) if isinstance(n, ast.Assign)]
         assigned += constants
         has_command = any(name in COMMANDS | helpers for name, _ in made)
+        adds_flags = any(word.arg == "decisions" for name, call in made if name == "replace" for word in call.keywords)
         for name, call in (one for one in made if one[0] in MAKERS and one[1].args):
             if name == "refusal" and not isinstance(call.args[0], ast.Constant):  # another function of that name
                 continue
             values = [call.args[0], *(value for target, value in assigned if target == ast.unparse(call.args[0]))]
             has_flags = MAKERS[name] or len(call.args) > 4 or any(one.arg == "decisions" for one in call.keywords)
             found |= {
-                (code.value, "flags" if has_flags else "command" if has_command else "")
+                (code.value, "flags" if has_flags or adds_flags else "command" if has_command else "")
                 for value in values
                 for code in ast.walk(value)
                 if isinstance(code, ast.Constant) and isinstance(code.value, str)

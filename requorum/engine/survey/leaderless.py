@@ -48,8 +48,8 @@ def should_have_leader(reached: Collection[HostFacts]) -> bool:
     if any(facts.data and facts.data.busy for facts in suspects):  # Without a leader, etcd has nothing to write.
         return True
     waiting = [f.data for f in suspects if f.data and not lacks_usable_data(f) and not is_stopped(f)]
-    has_quorum = any(facts.api.is_healthy or facts.serves_others for facts in reached)
-    return any(has_quorum or len(waiting) >= quorum_of(len(voters_of(data.members))) for data in waiting)
+    may_have_quorum = any(facts.api.is_healthy or facts.serves_others or facts.listening_peer_urls for facts in reached)
+    return any(may_have_quorum or len(waiting) >= quorum_of(len(voters_of(data.members))) for data in waiting)
 
 
 def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts]) -> dict[str, HostFacts]:

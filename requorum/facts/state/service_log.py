@@ -45,7 +45,8 @@ ERRORS_COMMAND = f"""#: the last errors in etcd's service log
 timed_log 400 2>/dev/null |
   grep -aiE '"level":"(warn|error|fatal|panic)"| [WEC] \\| |error|fail|cannot|could not|mismatch|file descriptor' |
   grep -avE '"level":"(info|debug)"|took too long|request stats|rejected connection.*EOF' |
-  grep -avE 'simple token is not|grpc server on single port|insecure client requests|unrecognized environment' | tail -n 100 | cut -c 1-1500
+  grep -avE 'simple token is not|grpc server on single port|insecure client requests|unrecognized environment' |
+  tail -n 100 | cut -c 1-1500
 """
 """Prints the time and the uptime, and then the errors.
 
