@@ -6,12 +6,12 @@ from requorum.api import QUORUM, Cluster, Role, Roles, Starter, note, postcondit
 
 
 @role
-def without_login(roles: Roles) -> set[str]:
+def without_login_once(roles: Roles) -> set[str]:
     """Select the control node if the run cannot log in to etcd."""
     return set(roles.hosts(Role.CONTROL_NODE)) if roles.diagnosis.lacks_login else set()
 
 
-@step(62.5, "Verify the quorum without a login", on=without_login, when=QUORUM, needs_login=False)
+@step(62.5, "Verify the quorum without a login", on=without_login_once, when=QUORUM, needs_login=False)
 def test_verify_without_login(cluster: Cluster) -> None:
     """etcd confirms a linearizable read with a quorum before it checks permissions, so a denial shows a quorum too."""
     starter = Starter(cluster)
