@@ -76,9 +76,9 @@ def _read_block(block: str, given: Flags, problem_hosts: str) -> Iterator[Advice
 def _find_hosts(before: str, problem_hosts: str) -> tuple[str, ...]:
     """Return the hosts of the command that follows a text: those of its sentence, its heading or the problems."""
     before = " ".join(before.split())
-    sentence = re.split(rf"\. |For {_HOSTS}:", before)[-1]
+    sentence = re.split(rf"\. |{_HOSTS}: ", before)[-1]
     candidates = [problem_hosts]
-    candidates += re.findall(rf"\bFor ({_HOSTS}):", before)
+    candidates += re.findall(rf"({_HOSTS}):", before)
     candidates += re.findall(rf"\b[Oo]n ({_HOSTS})", sentence)
     return tuple(sorted(set(re.findall(_HOST, candidates[-1]))))
 
