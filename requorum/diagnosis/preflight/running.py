@@ -52,7 +52,8 @@ def check_process(facts: HostFacts, *, may_restart: bool) -> list[Problem]:
     restart = _RESTART if may_restart and _is_restart_safe(facts) else _NO_RESTART
     if running.is_at_file_limit:
         return [_file_limit_problem(facts, running, restart)]
-    if is_in_quorum(facts) or running.is_client_port_closed:
+    is_listening = bool(facts.conf.client_ports & facts.machine.ports) and not facts.hung_process
+    if is_in_quorum(facts) or (is_listening and running.is_client_port_closed):
         return [_client_url_problem(facts, running)]
     return [] if running.has_quorum else _check_proxy(facts, running, restart)
 

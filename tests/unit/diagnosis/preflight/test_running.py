@@ -47,10 +47,14 @@ def test_a_restart_is_offered_only_if_it_keeps_the_member(process, is_offered):
     ) == is_offered
 
 
-@pytest.mark.parametrize(("outcome", "is_named"), [(Outcome.UNREACHABLE, True), (Outcome.SILENT, False)])
-def test_a_closed_client_port_is_named_even_without_a_known_quorum(outcome, is_named):
+@pytest.mark.parametrize(
+    ("outcome", "ports", "is_named"),
+    [(Outcome.UNREACHABLE, {2379}, True), (Outcome.SILENT, {2379}, False), (Outcome.REFUSED, set(), False)],
+)
+def test_a_closed_client_port_is_named_even_without_a_known_quorum(outcome, ports, is_named):
     running = RunningEtcd(failed_urls=(FailedUrl(builders.client(0), outcome),), file_limit=1024)
-    problems = check_process(replace(builders.leaderless(0), running=running), may_restart=True)
+    machine = builders.machine(0, ports=frozenset(ports))
+    problems = check_process(replace(builders.leaderless(0), running=running, machine=machine), may_restart=True)
     assert [problem.code for problem in problems] == ["client-url-not-serving"] * is_named
 
 
