@@ -128,7 +128,7 @@ def test_last_member_is_not_forced_into_the_same_failure():
 
 def test_explicit_flags_still_have_a_path():
     hosts = running(0), failing(stopped(1)), failing(stopped(2))
-    assert f"`--survivor {name(0)}`" in diagnosed(*hosts).problems[0].remedy
+    assert "--survivor" not in diagnosed(*hosts).problems[0].remedy
     forced = with_survivor(*hosts)
     assert (forced.verdict, forced.acts) == (Verdict.LOST, True)
     given = with_decisions(inventory(), Decisions(replace=names(1)))
