@@ -30,7 +30,7 @@ def upload(remote: Remote, tmp_path: Path) -> Upload:
 
 def test_an_upload_is_verified_and_can_be_removed(upload: Upload, tmp_path: Path, reported: list[CommandEnded]) -> None:
     before, path = upload.inspect(), Path(upload.path)
-    assert (before.has_file, before.missing_directories, before.free > 0) == (False, 2, True)
+    assert (before.has_file, before.missing_directories, before.room.free > 0) == (False, 2, True)
     upload.send()
     assert (path.read_bytes() == CONTENT, path.stat().st_mode & 0o777) == (True, 0o600)
     assert all(len(command.stdout) < 100 for command in reported)
