@@ -14,6 +14,7 @@ from lab.drawn.run import rehearse_seeds
 from lab.drawn.situation import parse_seeds
 from lab.errors import LabError
 from lab.spec import Host, Spec
+from lab.statefulset import demo
 
 
 def _print(text: str) -> None:
@@ -43,6 +44,11 @@ def _up(arguments: argparse.Namespace) -> None:
         rhel7=arguments.rhel7,
     )
     lab = Lab.up(wanted, say=_print)
+    if wanted.topology == "statefulset":
+        etcd = demo.provide(lab)
+        _print(f"up after {time.monotonic() - started:.1f} s")
+        _print(demo.describe_access(etcd))
+        return
     if arguments.ask:
         state.write_atomically(lab.inventory_path, inventory.text(lab.record, confirm=True))
     _print(
@@ -51,9 +57,20 @@ def _up(arguments: argparse.Namespace) -> None:
     _print(f"inventory: {lab.inventory_path}")
 
 
+def _attach_to_hosts(name: str, action: str) -> Lab:
+    """Return the lab for an action on etcd hosts. Under a StatefulSet, it would hit the etcd of Kubernetes itself."""
+    lab = Lab.attach(name)
+    if lab.record.spec.topology == "statefulset":
+        raise LabError(
+            f"`{action}` applies to etcd on hosts, and the lab {name!r} runs it in a StatefulSet. Use kubectl:\n"
+            f"  python -m lab kubectl --name {name} cp-0 get pods -n {demo.NAMESPACE}"
+        )
+    return lab
+
+
 def _kubectl(arguments: argparse.Namespace) -> int:
     lab = Lab.attach(arguments.name)
-    if lab.host(arguments.host) not in lab.record.control_planes:
+    if lab.host(arguments.host) not in lab.record.kubelets:
         raise LabError(f"{arguments.host} runs no Kubernetes; build the lab with --topology kubeadm")
     done = kubernetes.kubectl(lab, arguments.host, *arguments.arguments, check=False)
     sys.stdout.write(done.stdout)
@@ -78,7 +95,10 @@ def _status(arguments: argparse.Namespace) -> None:
         except LabError as error:
             _print(f"lab {name}: {error}")
             continue
-        _print(f"lab {name}: inventory {lab.inventory_path}; saved states: {', '.join(saved.names(lab)) or 'none'}")
+        if lab.record.spec.topology == "statefulset":
+            _print(f"lab {name}: kubectl and kubeconfigs in {lab.record.directory / 'namespaces'}")
+        else:
+            _print(f"lab {name}: inventory {lab.inventory_path}; saved states: {', '.join(saved.names(lab)) or 'none'}")
         for host in lab.machines:
             _print(f"  {host.name}  {host.address}  {_describe_host(lab, host)}")
 
@@ -89,6 +109,8 @@ def _describe_host(lab: Lab, host: Host) -> str:
         api = ""
         if host in lab.record.control_planes and (lab.secrets / kubernetes.CREDENTIALS / "admin.key").exists():
             api = "; API server ready" if kubernetes.ready(lab, host) else "; API server not ready"
+        if lab.record.spec.topology == "statefulset":
+            return f"on; Kubernetes node{api}"
         if host not in lab.hosts:
             return f"on; client-only host{api}"
         try:
@@ -113,26 +135,29 @@ def _ssh(arguments: argparse.Namespace) -> None:
 
 def _break(arguments: argparse.Namespace) -> None:
     hosts = [name for name in arguments.hosts.split(",") if name]
-    Lab.attach(arguments.name).break_hosts(hosts, arguments.how, reboot_survivor=arguments.reboot_survivor)
+    lab = _attach_to_hosts(arguments.name, "break")
+    lab.break_hosts(hosts, arguments.how, reboot_survivor=arguments.reboot_survivor)
     _print(f"{', '.join(hosts)}: {arguments.how}")
 
 
 def _heal(arguments: argparse.Namespace) -> None:
-    Lab.attach(arguments.name).heal()
+    _attach_to_hosts(arguments.name, "heal").heal()
     _print("every member serves linearizable reads")
 
 
 def _save(arguments: argparse.Namespace) -> None:
-    Lab.attach(arguments.name).save(arguments.state)
+    _attach_to_hosts(arguments.name, "save").save(arguments.state)
     _print(f"saved as {arguments.state}")
 
 
 def _restore(arguments: argparse.Namespace) -> None:
-    seconds = Lab.attach(arguments.name).restore(arguments.state)
+    seconds = _attach_to_hosts(arguments.name, "restore").restore(arguments.state)
     _print(f"{arguments.state} restored in {seconds:.1f} s")
 
 
 def _boot(arguments: argparse.Namespace) -> None:
+    if arguments.wipe or arguments.new:
+        _attach_to_hosts(arguments.name, "boot --wipe" if arguments.wipe else "boot --new")
     with_certificates = not arguments.no_certificates
     Lab.attach(arguments.name).boot(
         arguments.host, wipe=arguments.wipe, new=arguments.new, certificates=with_certificates
@@ -149,7 +174,7 @@ def _down(arguments: argparse.Namespace) -> None:
 
 
 def _write(arguments: argparse.Namespace) -> None:
-    lab = Lab.attach(arguments.name)
+    lab = _attach_to_hosts(arguments.name, "write")
     client = writer.Writer(lab, arguments.record)
     done = client.write(arguments.count)
     client.close()
@@ -158,7 +183,7 @@ def _write(arguments: argparse.Namespace) -> None:
 
 
 def _compare(arguments: argparse.Namespace) -> None:
-    lab = Lab.attach(arguments.name)
+    lab = _attach_to_hosts(arguments.name, "compare")
     on = [host for host in lab.hosts if lab.is_on(host)]
     wrong = writer.differences(lab, on)
     if arguments.record is not None:
@@ -245,9 +270,12 @@ def _parser() -> argparse.ArgumentParser:
     )
     separate = "number of separate masters: OpenShift fakes or, with --kubernetes, real control plane hosts"
     up.add_argument("--masters", type=int, default=0, help=separate)
-    version = f"version for --topology kubeadm (default: {spec.KUBERNETES_VERSIONS[-1]}) or for --masters"
+    version = (
+        f"version for --topology kubeadm or statefulset (default: {spec.KUBERNETES_VERSIONS[-1]}) or for --masters"
+    )
     up.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
-    up.add_argument("--nodes", type=int, default=0, help="number of hosts that run only Flannel")
+    nodes = "number of hosts that run only Flannel or, with --topology statefulset, of further Kubernetes nodes"
+    up.add_argument("--nodes", type=int, default=0, help=nodes)
     rhel7 = "hosts behave as RHEL 7 does: etcd 3.2, the RPM's unit, OpenSSL 1.0.2k, sed 4.2.2 and a fake of systemd 219"
     up.add_argument("--rhel7", action="store_true", help=rhel7)
     command("status", _status, "show all labs on this machine", takes_name=False)

@@ -34,14 +34,19 @@ class KeyValue:
 class Client:
     """A persistent connection to one member. Not thread-safe."""
 
-    def __init__(self, address: str, secrets: Path | None, timeout: float = 5) -> None:
-        """`secrets` contains `ca/ca.crt` and `client.{crt,key}`; None means no TLS. `timeout` is seconds per request."""
+    def __init__(self, address: str, secrets: Path | None, timeout: float = 5, *, check_name: bool = True) -> None:
+        """`secrets` contains `ca/ca.crt` and `client.{crt,key}`; None means no TLS. `timeout` is seconds per request.
+
+        Turn `check_name` off for a pod, whose certificate cannot name its address.
+        """
         self.address = address
+        self._headers = {"Content-Type": "application/json"}
         self._gateway = _GATEWAYS[0]
         if secrets is None:
             self._connection = http.client.HTTPConnection(address, 2379, timeout=timeout)
             return
         context = ssl.create_default_context(cafile=str(secrets / "ca/ca.crt"))
+        context.check_hostname = check_name
         context.load_cert_chain(str(secrets / "client.crt"), str(secrets / "client.key"))
         self._connection = http.client.HTTPSConnection(address, 2379, timeout=timeout, context=context)
 
@@ -65,12 +70,17 @@ class Client:
 
     def _request(self, method: str, path: str, body: str | None = None) -> tuple[int, bytes]:
         try:
-            self._connection.request(method, path, body, {"Content-Type": "application/json"})
+            self._connection.request(method, path, body, self._headers)
             response = self._connection.getresponse()
             return response.status, response.read()
         except (OSError, http.client.HTTPException) as error:
             self._connection.close()
             raise LabError(f"{self.address}:2379{path}: {error or type(error).__name__}") from error
+
+    def log_in(self, user: str, password: str) -> None:
+        """Send all further requests as this user. Logging in needs quorum."""
+        response = self._post("/auth/authenticate", {"name": user, "password": password})
+        self._headers["Authorization"] = str(response["token"])
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
         """Write a key and return the acknowledged revision. After a LabError the write may or may not have happened."""

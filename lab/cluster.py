@@ -34,11 +34,12 @@ from lab import (
     saved,
     state,
     wait,
+    workloads,
 )
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.power import PoweredHosts
-from lab.spec import WITH_ENGINE, Host, Spec
+from lab.spec import STACKED, WITH_ENGINE, Host, Spec
 from lab.state import WHOLE, Record
 
 HOWS = ("dead", "data", "destroyed", "stopped", "masked")
@@ -91,13 +92,15 @@ class Lab(PoweredHosts):
                     )
                 lab._remove_all()  # left by an interrupted `up`
             with state.forgotten_if_refused(spec.name):
-                inotify.require(spec.members + spec.masters + spec.nodes)
+                inotify.require(spec.etcd_hosts + spec.masters + spec.nodes)
                 root = _build_root(spec, packages, say)
             with state.locked(state.MACHINE_LOCK, "the list of networks"):
                 among = network.KUBERNETES_NETWORKS if spec.kubernetes else network.NETWORKS
                 record = Record(spec=spec, network=network.free_number(state.networks(), among), root=str(root))
                 record.save()
                 network.bridge_up(record)
+            if spec.topology == "statefulset":
+                workloads.route_to_pods(record)
             lab = cls(record)
             for host in lab.machines:
                 record.disk(host).mkdir(parents=True, exist_ok=True)
@@ -139,7 +142,7 @@ class Lab(PoweredHosts):
         for host in self.machines:
             machine.switch_on(record, host)
         in_parallel(lambda host: machine.wait_reachable(record, host), self.machines)
-        if spec.topology != "kubeadm":
+        if spec.topology not in STACKED:
             say("waiting for etcd")
             if spec.topology in WITH_ENGINE:  # wait for the import of the images, and report its failure
                 first_boot = f"systemctl start {os.path.basename(images.FIRST_BOOT)} || ! journalctl -n 30 >&2"
@@ -148,6 +151,9 @@ class Lab(PoweredHosts):
         if spec.kubernetes:
             kubeadm.create(self, say)
             self.wait_healthy()
+        if spec.topology == "statefulset":
+            say("adding a pod network, DNS and volumes")
+            workloads.install(self)
         if record.masters:
             say("waiting for the masters")
             masters.wait_ready(self)

@@ -13,14 +13,14 @@ from lab.state import Record
 def save_host(record: Record, host: Host, saved: Path) -> None:
     """Copy a host's disk into the directory of a saved state."""
     _layer(record.upper(host), saved / host.short)
-    if host in record.control_planes:
+    if host in record.kubelets:
         image_store(record.image_store(host), saved / f"{host.short}.containerd")
 
 
 def restore_host(record: Record, host: Host, saved: Path) -> None:
     """Replace a host's disk with its copy in the directory of a saved state."""
     _layer(saved / host.short, record.upper(host))
-    if host in record.control_planes:
+    if host in record.kubelets:
         image_store(saved / f"{host.short}.containerd", record.image_store(host))
 
 

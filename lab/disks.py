@@ -38,7 +38,7 @@ def remove_below(folder: Path) -> None:
 
 def fill(place: Path) -> None:
     """Allocate every free block of the disk mounted at `place`."""
-    if not place.is_mount():
+    if not place.is_dir() or place.stat().st_dev == place.parent.stat().st_dev:
         raise LabError(f"{place} has no disk of its own: only a disk created with --disk-mib can be filled")
     with (place / _FILLER).open("ab") as stream:
         size = os.fstat(stream.fileno()).st_size

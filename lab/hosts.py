@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterable
+from pathlib import Path
 
 from lab import machine, runtimes, wait
 from lab.client import Client
@@ -46,6 +47,14 @@ class LabHosts:
     def is_on(self, host: str | Host) -> bool:
         """Return whether the host is powered on."""
         return machine.is_on(self.record, self.host(host))
+
+    def path_on(self, host: str | Host, path: str) -> Path:
+        """Return the path through which this machine sees a file of a running host. Do not resolve it."""
+        where = self.host(host)
+        pid = machine.init_pid(self.record, where)
+        if pid is None:
+            raise LabError(f"{where.name} is switched off")
+        return Path(f"/proc/{pid}/root") / path.lstrip("/")
 
     def run(
         self, host: str | Host, command: str, *, timeout: float = 60, stdin: str | None = None, check: bool = True

@@ -9,6 +9,8 @@ from lab.state import Record
 def text(record: Record, *, confirm: bool = False) -> str:
     """Return the inventory as YAML. All values are plain scalars, so no YAML library is needed."""
     spec, directory = record.spec, record.directory
+    if spec.topology == "statefulset":
+        return "# Each StatefulSet has its own inventory, which `requorum init --statefulset` writes.\n"
     hosts = "".join(f"    {host.name}: {{address: {host.address}}}\n" for host in record.hosts)
     masters = "".join(f"    {host.name}: {{}}\n" for host in record.hosts)
     masters = f"masters:\n  hosts:\n{masters}" if spec.topology in ON_MASTERS else ""

@@ -1,6 +1,7 @@
 """Build a Kubernetes control plane on a lab's hosts with `kubeadm init` and `kubeadm join`.
 
 There is no network plugin, kube-proxy or DNS, so the nodes stay NotReady and run only their static pods.
+`lab.workloads` adds what other pods need.
 """
 
 from __future__ import annotations
@@ -55,6 +56,23 @@ def _registration(host: Host) -> Document:
     }
 
 
+def _extra_arguments(record: Record, flags: dict[str, str]) -> Document:
+    if record.spec.kubernetes == "1.29":
+        return {"extraArgs": flags}
+    return {"extraArgs": [{"name": name, "value": value} for name, value in flags.items()]}
+
+
+def _component_settings(record: Record) -> Document:
+    if record.spec.topology != "statefulset":
+        return {}
+    # A lone control plane needs no election. It would delay each boot, and a busy machine would lose it.
+    alone = {"leader-elect": "false"}
+    return {
+        "scheduler": _extra_arguments(record, alone),
+        "controllerManager": _extra_arguments(record, {**alone, "node-monitor-grace-period": "30s"}),
+    }
+
+
 def init_config(record: Record, tags: dict[str, str], token: str, key: str) -> list[Document]:
     """Return the configuration of `kubeadm init`. `key` encrypts the certificates that the other hosts download."""
     first = record.control_planes[0]
@@ -81,18 +99,22 @@ def init_config(record: Record, tags: dict[str, str], token: str, key: str) -> l
             controlPlaneEndpoint=f"{kubelet.ENDPOINT}:{kubernetes.PORT}",
             etcd=etcd,
             **no_addons,
+            **_component_settings(record),
         ),
     ]
 
 
 def join_config(record: Record, host: Host, token: str, key: str) -> list[Document]:
-    """Return the configuration of `kubeadm join` for a further control plane host."""
+    """Return the configuration of `kubeadm join` for a further control plane host, or for a worker."""
+    role = {}
+    if host in record.control_planes:
+        role["controlPlane"] = {"certificateKey": key, "localAPIEndpoint": {"advertiseAddress": host.address}}
     return [
         _document(
             record,
             "JoinConfiguration",
             discovery={"file": {"kubeConfigPath": _DISCOVERY}, "tlsBootstrapToken": token},
-            controlPlane={"certificateKey": key, "localAPIEndpoint": {"advertiseAddress": host.address}},
+            **role,
             nodeRegistration=_registration(host),
             skipPhases=_skipped_phases(record),
         )
@@ -100,7 +122,7 @@ def join_config(record: Record, host: Host, token: str, key: str) -> list[Docume
 
 
 def install_images(lab: PoweredHosts) -> None:
-    """Give the images to the control plane hosts, which must be off. They are imported once and then shared."""
+    """Give the images to the nodes, which must be off. They are imported once and then shared."""
     record, first = lab.record, lab.record.control_planes[0]
     shared = _programs(record) / "containerd"
     with state.locked(_programs(record) / "containerd.lock", "the imported images"):
@@ -117,12 +139,12 @@ def install_images(lab: PoweredHosts) -> None:
             lab.power_off(first)
             copies.image_store(store, part)
             part.rename(shared)
-    for host in record.control_planes:
+    for host in record.kubelets:
         copies.image_store(shared, record.image_store(host))
 
 
 def create(lab: PoweredHosts, say: Callable[[str], None]) -> None:
-    """Run kubeadm on each control plane host in turn, and wait until the API lists all static pods as running."""
+    """Run kubeadm on each node in turn, and wait until the API lists all static pods as running."""
     record = lab.record
     first, *others = record.control_planes
     token = lab.run(first, "kubeadm token generate").stdout.strip()
@@ -133,7 +155,7 @@ def create(lab: PoweredHosts, say: Callable[[str], None]) -> None:
     _fetch_credentials(lab, first)
     query = ("-n", "kube-public", "get", "configmap", "cluster-info", "-o", "jsonpath={.data.kubeconfig}")
     discovery = kubernetes.kubectl(lab, first, *query).stdout
-    for host in others:
+    for host in (*others, *record.workers):
         say(f"kubeadm join on {host.name}")
         lab.run(host, f"cat > {_DISCOVERY}", stdin=discovery)
         _kubeadm(lab, host, "join", join_config(record, host, token, key))

@@ -97,6 +97,6 @@ def files(record: Record, host: Host, secrets: Path) -> Iterator[File | Link]:
     for unit, text in (("kubelet.service", _UNIT), ("host0.service", network)):
         yield File(f"usr/lib/systemd/system/{unit}", text, 0o644)
         yield Link(f"etc/systemd/system/multi-user.target.wants/{unit}", f"/usr/lib/systemd/system/{unit}")
-    if host not in record.hosts and record.hosts[0].certificates:
+    if host in record.control_planes and host not in record.hosts and record.hosts[0].certificates:
         for path, source in zip(ETCD_CLIENT.values(), ("ca/ca.crt", "client.crt", "client.key"), strict=True):
             yield File(path.lstrip("/"), (secrets / source).read_bytes(), 0o600)

@@ -44,8 +44,9 @@ class Api:
     def send(self, method: str, path: str, body: object = None) -> tuple[int, bytes]:
         """Return the status and body of the response. After a LabError a write may or may not have happened."""
         text = None if body is None else json.dumps(body)
+        content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
         try:
-            self._connection.request(method, path, text, {"Content-Type": "application/json"})
+            self._connection.request(method, path, text, {"Content-Type": content_type})
             response = self._connection.getresponse()
             return response.status, response.read()
         except (OSError, http.client.HTTPException) as error:

@@ -88,8 +88,13 @@ def _assemble(root: Path, fetched: Path, pause_tag: str, target: Path) -> None:
     (target / "tags.json").write_text(json.dumps({name: one[0] for name, one in images.items()}), encoding="utf-8")
 
 
-def write_image(path: Path, reference: str, files: Mapping[str, Path], command: Sequence[str]) -> None:
-    """Write a Docker archive with one layer. `files` maps each path in the image to its source."""
+def write_image(
+    path: Path, reference: str, files: Mapping[str, Path], command: Sequence[str], **settings: object
+) -> None:
+    """Write a Docker archive with one layer.
+
+    `files` maps each path in the image to its source. `settings` are further fields of its configuration, such as `User`.
+    """
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", dereference=True) as layer:
         for name, mode in (("etc", 0o755), ("tmp", 0o1777)):
@@ -102,7 +107,7 @@ def write_image(path: Path, reference: str, files: Mapping[str, Path], command: 
     config = {
         "architecture": "amd64",
         "os": "linux",
-        "config": {"Env": ["PATH=/usr/local/bin"], "Cmd": list(command)},
+        "config": {"Env": ["PATH=/usr/local/bin"], "Cmd": list(command), **settings},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(content).hexdigest()}"]},
     }
     manifest = [{"Config": "config.json", "RepoTags": [reference], "Layers": ["layer.tar"]}]

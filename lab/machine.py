@@ -74,13 +74,13 @@ def power_group(record: Record, host: Host) -> str:
 
 
 def _lower_layers(record: Record, host: Host) -> str:
-    if host not in record.control_planes:
+    if host not in record.kubelets:
         return record.root
     return f"{kubernetes_programs.path_of(record.root, record.spec.kubernetes)}/layer:{record.root}"
 
 
 def _kubernetes_options(record: Record, host: Host) -> list[str]:
-    if host not in record.control_planes:
+    if host not in record.kubelets:
         return []
     return [
         # kubelet tolerates a missing /dev/kmsg and a read-only /proc/sys only in a user namespace.
@@ -275,7 +275,7 @@ def wait_reachable(record: Record, host: Host, within: float = 60) -> None:
             return False
 
     wait.until(has_banner, f"sshd of {host.name} ({host.address}:{record.spec.ssh_port}) responds", within)
-    if host in record.control_planes and (pid := init_pid(record, host)):
+    if host in record.kubelets and (pid := init_pid(record, host)):
         network.name_namespace(record, host, pid)
 
 

@@ -37,17 +37,17 @@ def free_number(taken: set[int], among: range = NETWORKS) -> int:
 def cable(record: Record, host: Host) -> str:
     """Return the name of this machine's end of the host's veth pair."""
     name = f"{record.bridge}p{host.index}"
-    return f"vb-{name}" if host in record.control_planes else name
+    return f"vb-{name}" if host in record.kubelets else name
 
 
 def machine_name(record: Record, host: Host) -> str:
     """Return the host's name for systemd-nspawn, which derives the name of a cable that it creates from it."""
-    return cable(record, host).removeprefix("vb-") if host in record.control_planes else namespace(record, host)
+    return cable(record, host).removeprefix("vb-") if host in record.kubelets else namespace(record, host)
 
 
 def nspawn_option(record: Record, host: Host) -> str:
     """Return the option that connects the host to the lab's network."""
-    if host in record.control_planes:
+    if host in record.kubelets:
         return f"--network-bridge={record.bridge}"
     return f"--network-namespace-path=/run/netns/{namespace(record, host)}"
 
@@ -91,7 +91,7 @@ def plug_in(record: Record, host: Host) -> None:
     name, inside, outside = namespace(record, host), "host0", cable(record, host)
     unplug(record, host)
     remove(record, host)
-    if host in record.control_planes:
+    if host in record.kubelets:
         return
     run(["ip", "netns", "add", name])
     script = (

@@ -44,7 +44,7 @@ def make_certificate(ca: Path, target: Path, serial: int, common_name: str, name
         ca: directory of the CA.
         target: path without suffix.
         serial: unique within this CA.
-        common_name: CN of the subject.
+        common_name: CN of the subject; empty for none.
         names: subjectAltName in openssl syntax, such as `IP:192.0.2.1,DNS:m1.example.com`; empty for none.
         usage: extendedKeyUsage in openssl syntax.
     """
@@ -53,7 +53,8 @@ def make_certificate(ca: Path, target: Path, serial: int, common_name: str, name
     extensions.write_text(text + (f"subjectAltName = {names}\n" if names else ""), encoding="ascii")
     config = target.with_suffix(".cnf")
     config.write_text(_REQUEST, encoding="ascii")
-    asked = ["-subj", f"/CN={common_name}", "-config", str(config), "-out", str(request)]
+    subject = f"/CN={common_name}" if common_name else "/O=lab"
+    asked = ["-subj", subject, "-config", str(config), "-out", str(request)]
     key = ["-newkey", "rsa:2048", "-nodes", "-keyout", str(target.with_suffix(".key"))]
     run(["openssl", "req", "-new", "-sha256", *key, *asked])
     signer = ["-CA", str(ca / "ca.crt"), "-CAkey", str(ca / "ca.key"), "-set_serial", str(serial)]

@@ -59,7 +59,7 @@ class PoweredHosts(LabHosts):
         wanted = list(map(self.host, hosts))
         before = {host: machine.boot_id(self.record, host) for host in wanted}
         for host in wanted:
-            if host in self.record.control_planes:
+            if host in self.record.kubelets:
                 self.run(host, _SHORT_SHUTDOWN)
             self.run(host, "systemctl reboot", check=False)
 

@@ -11,7 +11,7 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-from lab import copies, kubernetes_programs, state
+from lab import copies, kubernetes_programs, state, workloads
 from lab.state import WHOLE, Record
 
 RECIPE = 1
@@ -22,7 +22,9 @@ MAX_AGE = 30 * 24 * 3600
 
 def path_of(record: Record) -> Path:
     """Return the directory of the cluster that suits a lab, built or not."""
-    shape = repr((RECIPE, replace(record.spec, name="", disk_mib=0)))
+    shape = repr((RECIPE, replace(record.spec, name="", disk_mib=0, members=record.spec.etcd_hosts)))
+    if record.spec.topology == "statefulset":
+        shape += workloads.describe_recipe(record)
     programs = kubernetes_programs.path_of(record.root, record.spec.kubernetes)
     return programs / f"cluster-{record.network}-{hashlib.sha256(shape.encode()).hexdigest()[:12]}"
 

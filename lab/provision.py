@@ -107,26 +107,26 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
     disk = Disk(Path(record.root), upper)
     disk.directory(".", 0o755, (0, 0))
     is_member = host in record.hosts
-    is_control_plane = host in record.control_planes
-    if not is_member or is_control_plane:
+    has_kubelet = host in record.kubelets
+    if not is_member or has_kubelet:
         disk.hide(disk.resolve(PACKAGE_UNIT))
-    if spec.kubernetes and not is_control_plane:
+    if spec.kubernetes and not has_kubelet:
         disk.hide("etc/systemd/system/multi-user.target.wants/containerd.service")
     disk.write("etc/hostname", f"{host.name}\n")
     disk.write("etc/machine-id", f"{uuid.uuid4().hex}\n", 0o444)
     names = "".join(f"{one.address} {one.name} {one.short}\n" for one in record.machines)
-    if is_control_plane:
+    if has_kubelet:
         names += f"{record.control_planes[0].address} {kubelet.ENDPOINT}\n"
     disk.write("etc/hosts", f"127.0.0.1 localhost\n::1 localhost ip6-localhost\n{names}")
     _ssh(record, host, secrets, disk)
     if is_member:
         disk.directory("backup", 0o700, (0, 0))
-    if is_member and is_control_plane:
+    if is_member and has_kubelet:
         disk.directory("var/lib/etcd", 0o700, (0, 0))
     elif is_member:
         _install(record, host, disk)
         _etcd(record, host, secrets, disk, certificates=certificates)
-    for one in (kubelet.files if is_control_plane else _openshift)(record, host, secrets):
+    for one in (kubelet.files if has_kubelet else _openshift)(record, host, secrets):
         if isinstance(one, Link):
             disk.link(one.path, one.points_at)
         else:
@@ -135,14 +135,14 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
         disk.write(one.path, one.content, one.mode)
     if storage := docker.STORAGE.get(spec.topology):
         disk.directory(storage)  # it must exist before it is bound
-    if spec.topology in ("static-pod", *WITH_ENGINE) or is_control_plane or not is_member:  # only an image has etcd
+    if spec.topology in ("static-pod", *WITH_ENGINE) or has_kubelet or not is_member:  # only an image has etcd
         for program in ALL_PROGRAMS:
             disk.hide(f"usr/bin/{program}")
 
 
 def reprovision(record: Record, host: Host, secrets: Path, *, certificates: bool = True) -> None:
     """Like `provision`, for a lab that is up. A control plane host gets the files that kubeadm had given it."""
-    if host not in record.control_planes:
+    if host not in record.kubelets:
         provision(record, host, secrets, certificates=certificates)
         return
     copies.restore_host(record, host, record.saved_state(WHOLE))

@@ -14,6 +14,7 @@ from lab import api_writer, inotify, requirements, state, wait, writer
 from lab.cluster import Lab
 from lab.errors import LabError
 from lab.spec import Host, Spec
+from lab.statefulset import demo
 
 NAME = "rehearsal"
 """The default lab name. An existing lab with this name is treated as left over from a killed rehearsal."""
@@ -23,7 +24,7 @@ PROJECT = Path(__file__).resolve().parents[1]
 
 
 def rehearse(wanted: Spec, say: Callable[[str], None]) -> int:
-    """Rehearse a recovery from quorum loss and return the runbook's exit code.
+    """Rehearse a recovery from quorum loss, or of one member of a StatefulSet, and return the runbook's exit code.
 
     `wanted` has three members. The lab is always taken down afterwards, even after Ctrl-C, SIGTERM or a closed terminal,
     which all raise KeyboardInterrupt.
@@ -32,11 +33,17 @@ def rehearse(wanted: Spec, say: Callable[[str], None]) -> int:
         LabError: no lab can run here, or the recovered members differ or lack acknowledged writes.
     """
     with reserved(wanted) as cleanup:
-        say("Building a three-member cluster on three hosts with systemd, sshd and etcd.")
+        if wanted.topology == "statefulset":
+            say("Building a three-member StatefulSet on one Kubernetes node.")
+        else:
+            say("Building a three-member cluster on three hosts with systemd, sshd and etcd.")
         if wanted.kubernetes:
             say(f"kubeadm sets up Kubernetes {wanted.kubernetes}. The first time, this takes several minutes.")
         try:
-            return _break_and_recover(Lab.up(wanted, say=say), say)
+            lab = Lab.up(wanted, say=say)
+            if wanted.topology == "statefulset":
+                return demo.break_and_recover(lab, say, _run)
+            return _break_and_recover(lab, say)
         finally:
             cleanup.close()
             say("The lab was taken down. The report is kept.")
@@ -51,7 +58,7 @@ def reserved(wanted: Spec) -> Iterator[contextlib.ExitStack]:
         if reason := requirements.impossible():
             raise LabError(reason)
         if name not in state.all_names():  # otherwise removing the leftover lab frees enough
-            inotify.require(wanted.members + wanted.masters)
+            inotify.require(wanted.etcd_hosts + wanted.masters)
         requirements.install()
         if wanted.kubernetes:
             requirements.install_micromamba()
@@ -94,10 +101,10 @@ def _signals(handler: Callable[[int, FrameType | None], None] | signal.Handlers)
             signal.signal(number, previous)
 
 
-def _run(command: list[str]) -> int:
+def _run(command: list[str], environment: dict[str, str] | None = None) -> int:
     """Run a command on our terminal and return its exit code."""
     # Use a new session. Otherwise Ctrl-C would reach the command twice, from the terminal and from this process.
-    return wait_for(subprocess.Popen(command, cwd=PROJECT, start_new_session=True))
+    return wait_for(subprocess.Popen(command, cwd=PROJECT, env=environment, start_new_session=True))
 
 
 def wait_for(process: subprocess.Popen[bytes]) -> int:

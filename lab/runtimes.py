@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lab import compose, docker, images, kubelet, kubernetes_programs, layouts, podman, pods
-from lab.spec import Host, Spec
+from lab.spec import STACKED, Host, Spec
 
 _WAIT_FOR_EXIT = (
     "for _ in {1..400}; do pidof etcd > /dev/null || exit 0; sleep 0.1; done; echo etcd still runs >&2; exit 1"
@@ -154,5 +154,7 @@ def of(spec: Spec, host: Host | None = None) -> Runtime:
     layout = host.layout if host else layouts.OF_HOST[layouts.name_for_host(spec.layout, 0, spec.topology)]
     if spec.topology == "podman":
         return _podman(layout)
-    uniform = {"static-pod": STATIC_POD, "container": CONTAINER, "compose": COMPOSE, "kubeadm": KUBEADM}
+    if spec.topology in STACKED:
+        return KUBEADM
+    uniform = {"static-pod": STATIC_POD, "container": CONTAINER, "compose": COMPOSE}
     return uniform.get(spec.topology) or _service(layout)

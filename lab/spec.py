@@ -11,14 +11,16 @@ from lab.errors import LabError
 
 DOMAIN = "example.com"
 RELEASES = ("bullseye", "bookworm", "trixie")
-TOPOLOGIES = ("external", "colocated", "static-pod", "container", "compose", "podman", "kubeadm")
+TOPOLOGIES = ("external", "colocated", "static-pod", "container", "compose", "podman", "kubeadm", "statefulset")
+STACKED = ("kubeadm", "statefulset")
+"""The topologies whose hosts run a Kubernetes control plane, with its own etcd in a static pod."""
 ON_MASTERS = ("colocated", "static-pod")
 """The topologies whose hosts are OpenShift masters."""
 WITH_ENGINE = tuple(layouts.OF_ENGINE)
 """The topologies whose hosts have a current container engine, and etcd only in an image without a shell."""
 ENGINE_RELEASE = "trixie"
 """The only release that has Compose 2 and Quadlet."""
-IN_CONTAINERS = ("static-pod", "container", *WITH_ENGINE, "kubeadm")
+IN_CONTAINERS = ("static-pod", "container", *WITH_ENGINE, *STACKED)
 """The topologies whose etcd runs in a container."""
 KUBERNETES_VERSIONS = ("1.29", "1.34")
 KUBERNETES_RELEASE = "trixie"
@@ -50,7 +52,7 @@ class Spec:
 
     Attributes:
         name: the name of the lab, and of its cluster in the inventory.
-        members: the number of etcd hosts: 1 to 5, or 7.
+        members: the number of etcd members: 1 to 5, or 7.
         user: the SSH user: `root`, or `ops`, who has passwordless sudo. With `ops`, root cannot log in.
         ssh_port: the port of sshd.
         data_dir: etcd's data directory.
@@ -62,14 +64,16 @@ class Spec:
             OpenShift masters (`lab.standins`), as up to 3.9. `static-pod`: as a static pod on such masters, as from
             3.10. `container`: through a unit that calls `docker run`, on dedicated hosts. `kubeadm`: as a static pod of
             a real Kubernetes control plane. `compose`, `podman`: see `lab.compose` and `lab.podman`; with these, the
-            default of `release` is ENGINE_RELEASE.
+            default of `release` is ENGINE_RELEASE. `statefulset`: in pods, which `lab.statefulset` deploys on a
+            Kubernetes with one control plane host.
         release: the Debian release, which determines the etcd version: bullseye 3.3.25, bookworm 3.4.23, trixie 3.5.16.
         disk_mib: the size of each host's disk. With 0, hosts share this machine's disk, which cannot be filled.
         flannel: run a fake flanneld and serve the v2 API to it. It runs on the client-only hosts if there are any, and
             otherwise on every host.
         masters: the number of separate masters: OpenShift fakes or, with `kubernetes`, real control plane hosts.
             Requires the `external` topology.
-        nodes: the number of hosts that run only Flannel. Requires the `external` topology.
+        nodes: the number of hosts that run only Flannel, in the `external` topology. In the `statefulset` topology,
+            the number of worker nodes beside the control plane host.
         etcd: one of FETCHED_VERSIONS, or a directory on this machine with the `etcd`, `etcdctl` and, if there is one,
             `etcdutl` to install. If empty, those of the release are used.
         v2: enable the v2 API (`ETCD_ENABLE_V2`). etcd 3.3 serves it regardless.
@@ -103,7 +107,7 @@ class Spec:
 
     def __post_init__(self) -> None:
         """Apply the defaults that depend on other fields."""
-        if self.topology == "kubeadm" and not self.kubernetes:
+        if self.topology in STACKED and not self.kubernetes:
             object.__setattr__(self, "kubernetes", KUBERNETES_VERSIONS[-1])
         if self.kubernetes and self.release == "bookworm":
             object.__setattr__(self, "release", KUBERNETES_RELEASE)
@@ -115,6 +119,16 @@ class Spec:
             object.__setattr__(self, "etcd", "3.2")
         if self.rhel7 and self.exec_start == "bash":
             object.__setattr__(self, "exec_start", "rhel")
+
+    @property
+    def etcd_hosts(self) -> int:
+        """The number of hosts that have etcd installed. With a StatefulSet, that is only the control plane host."""
+        return 1 if self.topology == "statefulset" else self.members
+
+    @property
+    def workers(self) -> int:
+        """The number of Kubernetes nodes without a control plane."""
+        return self.nodes if self.topology == "statefulset" else 0
 
     @property
     def has_standins(self) -> bool:
@@ -181,11 +195,11 @@ class Spec:
             errors.append(f"topology {self.topology!r}: requires release {ENGINE_RELEASE}, without quoted or flannel")
         if self.topology == "container" and self.quoted:
             errors.append("quoted: docker --env-file keeps quotes, so etcd would not start")
-        if self.topology != "external" and (self.masters or self.nodes):
+        if self.topology != "external" and (self.masters or self.nodes > self.workers):
             errors.append(f"masters {self.masters}, nodes {self.nodes}: client-only hosts require topology 'external'")
         if not 0 <= self.masters <= 5 or not 0 <= self.nodes <= 5:
             errors.append(f"masters {self.masters}, nodes {self.nodes}: at most 5 of each")
-        if self.nodes and not self.flannel:
+        if self.nodes > self.workers and not self.flannel:
             errors.append(f"nodes {self.nodes}: nodes run only Flannel, so they require flannel")
         if self.disk_mib and self.disk_mib < LEAST_DISK_MIB:
             errors.append(f"disk_mib {self.disk_mib}: must be 0 or at least {LEAST_DISK_MIB}")
@@ -208,7 +222,7 @@ class Spec:
         errors = []
         if self.kubernetes not in KUBERNETES_VERSIONS:
             errors.append(f"kubernetes {self.kubernetes!r}: must be one of {', '.join(KUBERNETES_VERSIONS)}")
-        if self.topology != "kubeadm" and not (self.topology == "external" and self.masters):
+        if self.topology not in STACKED and not (self.topology == "external" and self.masters):
             errors.append(f"kubernetes {self.kubernetes!r}: requires topology 'kubeadm', or 'external' with masters")
         if self.release != KUBERNETES_RELEASE:
             errors.append(f"release {self.release!r}: Kubernetes requires {KUBERNETES_RELEASE}")
@@ -216,8 +230,10 @@ class Spec:
             errors.append("etcd '3.2': Kubernetes requires etcd 3.5 or later")
         if self.flannel:
             errors.append("flannel: the fake flanneld runs only without Kubernetes")
-        if self.topology == "kubeadm" and (self.quoted or self.v2):
+        if self.topology in STACKED and (self.quoted or self.v2):
             errors.append("quoted, v2: kubeadm writes etcd's settings itself")
+        if self.topology == "statefulset" and self.etcd_names != "host":
+            errors.append(f"etcd_names {self.etcd_names!r}: the members of a StatefulSet are named after their pods")
         if self.ssh_port in KUBERNETES_PORTS:
             errors.append(f"ssh_port {self.ssh_port}: Kubernetes uses this port")
         return errors
@@ -285,9 +301,9 @@ class Host:
 
 def hosts_of(spec: Spec, network: int) -> tuple[Host, ...]:
     """Return the etcd hosts of a lab on 10.213.<network>.0/24. Addresses start at .10."""
-    is_stacked = spec.topology == "kubeadm"
+    is_stacked = spec.topology in STACKED
     hosts, prefix = [], "cp" if is_stacked else "master" if spec.topology in ON_MASTERS else "etcd"
-    for index in range(spec.members):
+    for index in range(spec.etcd_hosts):
         short = f"{prefix}-{index}"
         name = f"{short}.{DOMAIN}"
         etcd_name = {"host": name, "short": short, "other": f"m{index}"}[spec.etcd_names]
@@ -301,5 +317,5 @@ def beside_of(spec: Spec, network: int) -> tuple[Host, ...]:
     short = [*(f"master-{n}" for n in range(spec.masters)), *(f"node-{n}" for n in range(spec.nodes))]
     return tuple(
         Host(index, f"{name}.{DOMAIN}", name, f"10.213.{network}.{10 + index}", "")
-        for index, name in enumerate(short, start=spec.members)
+        for index, name in enumerate(short, start=spec.etcd_hosts)
     )

@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
 from lab.errors import LabError
-from lab.spec import ON_MASTERS, Host, Spec, beside_of, hosts_of
+from lab.spec import ON_MASTERS, STACKED, Host, Spec, beside_of, hosts_of
 
 # This lock is machine-wide, so that two state directories cannot assign the same network.
 MACHINE_LOCK = Path("/run/lock/requorum-lab.lock")
@@ -100,7 +100,17 @@ class Record:
         """The hosts that run a real Kubernetes control plane."""
         if not self.spec.kubernetes:
             return ()
-        return self.hosts if self.spec.topology == "kubeadm" else self.beside
+        return self.hosts if self.spec.topology in STACKED else self.beside
+
+    @property
+    def workers(self) -> tuple[Host, ...]:
+        """The Kubernetes nodes without a control plane."""
+        return self.beside[: self.spec.workers]
+
+    @property
+    def kubelets(self) -> tuple[Host, ...]:
+        """All Kubernetes nodes."""
+        return (*self.control_planes, *self.workers)
 
     @property
     def with_flannel(self) -> tuple[Host, ...]:

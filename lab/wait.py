@@ -25,3 +25,17 @@ def until(condition: Callable[[], bool], what: str, within: float, every: float 
         if time.monotonic() > deadline:
             raise LabError(f"timed out after {within:g} s waiting until {what}")
         time.sleep(every)
+
+
+def until_passes(attempt: Callable[[], object], what: str, within: float, every: float = 0.5) -> None:
+    """Like `until`, for a function that raises LabError until it succeeds. A timeout reports its last error."""
+    deadline = time.monotonic() + within
+    while True:
+        try:
+            attempt()
+        except LabError as error:
+            if time.monotonic() > deadline:
+                raise LabError(f"timed out after {within:g} s waiting until {what}: {error}") from error
+            time.sleep(every)
+        else:
+            return
