@@ -24,9 +24,11 @@ _PAGE = 4096
 def crashed(etcd: Etcd, *members: int) -> Iterator[list[Path]]:
     """Freeze members and yield their volumes. Then kill them, so that the kubelet restarts them on the changed files."""
     volumes = [etcd.volume(member) for member in members]
+    pods = etcd.namespace.pods()
     pids = []
     for member in members:
-        pids += processes.find(etcd.lab, etcd.pod(member))
+        if pod := pods.get(f"etcd-{member}"):
+            pids += processes.find(etcd.lab, pod)
     processes.send(pids, signal.SIGSTOP)
     try:
         yield volumes

@@ -23,6 +23,16 @@ def member_ids(etcd: Etcd) -> set[str]:
     return {entry["ID"] for entry in etcd.member_list(0)}
 
 
+def wait_until_members_can_change(etcd: Etcd, member: int) -> None:
+    """etcd refuses changes for five seconds after a peer connects. It checks that before it looks for duplicates."""
+    url = etcd.member_list(member)[0]["peerURLs"][0]
+
+    def is_duplicate_noticed() -> bool:
+        return "already exists" in etcd.etcdctl(member, "member", "add", "x", f"--peer-urls={url}", check=False).stderr
+
+    wait.until(is_duplicate_noticed, f"etcd-{member} accepts changes to the member list", within=30, every=1)
+
+
 def test_the_user_is_restricted(deploy: Deploy) -> None:
     etcd = deploy(members=1, edit=Manifest.use_empty_dir)
     kubectl = etcd.namespace.kubectl
@@ -112,11 +122,15 @@ def test_the_old_fake_trusts_its_files(deploy: Deploy) -> None:
 
 
 @pytest.mark.full
-def test_the_old_fake_runs_its_hook_when_scaled_down(deploy: Deploy) -> None:
+def test_the_old_fake_gets_a_new_id_with_a_new_pod(deploy: Deploy) -> None:
     etcd = deploy(flavour="bitnami-old")
-    etcd.namespace.kubectl("scale", "statefulset/etcd", "--replicas=2")
-    wait.until(lambda: "etcd-2" not in etcd.namespace.pods(), "the pod is gone", within=60, every=0.5)
-    assert (etcd.volume(2) / "member_removal.log").exists()
+    before = member_ids(etcd)
+    wait_until_members_can_change(etcd, 0)
+    wait_until_members_can_change(etcd, 1)
+    etcd.start(2)
+    etcd.wait_whole()
+    stored_id = int((etcd.volume(2) / "data/member_id").read_text(), 16)
+    assert member_ids(etcd) - before == {str(stored_id)}
 
 
 @pytest.mark.full
