@@ -15,16 +15,18 @@ with quick_imports():
     import requorum.plugin.hooks  # noqa: F401
 
 if TYPE_CHECKING:
-    from requorum.engine.host import Host
+    from requorum.remote.testinfra import TestinfraHost
 
 pytest_plugins = ("requorum.plugin.hooks",)
 
 
 @pytest.fixture
-def host(request: pytest.FixtureRequest, target: str) -> Host:
-    """Return the step's host as a testinfra host, with `facts` and `etcd`."""
+def host(request: pytest.FixtureRequest, target: str) -> TestinfraHost:
+    """Return the step's host, or its member's pod, as a testinfra host."""
     # These are imported late, so that a wrong command line or inventory does not wait for them.
-    from requorum.engine.host import Host
-    from requorum.plugin.state import run_of
+    from requorum.plugin.cluster import cluster_of
+    from requorum.plugin.state import current_run
 
-    return Host(run_of(request.config), target)
+    run = current_run(request.config)
+    made: TestinfraHost = cluster_of(run).host_type(run, target)
+    return made

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from requorum.audit.journal.records import ChangeEnded
+from requorum.engine.base_run import BaseRun
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.marker import PATH, marker_test
@@ -14,15 +15,19 @@ from requorum.remote.control_lock import Lock, LockedError
 from requorum.threads import read_each
 
 
-def take_lock(run: Run, *, seconds: float) -> None:
+def take_lock(run: BaseRun, *, seconds: float) -> None:
     """Take the cluster's lock on the control node. Raises LockedError."""
     holder = f"run {run.name} by {run.operator}, since {run.since}"
     run.lock = Lock(run.folder.parent / ".lock").take(holder, seconds=seconds)
 
 
-def share_lock(run: Run) -> None:
+def share_lock(run: BaseRun) -> None:
     """Share the controller's lock, in a worker. Raises LockedError."""
     run.lock = Lock(run.folder.parent / ".lock").share()
+
+
+def share_host_locks(run: Run) -> None:
+    """Keep the locks that the controller has taken on the hosts, in a worker."""
     if run.acts:
         _keep_locks(run, run.all_reached)
 

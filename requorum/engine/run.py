@@ -1,25 +1,16 @@
-"""One run of Requorum: its identity, directory and journal, and the survey and diagnosis that it acts on."""
+"""A run on hosts: its connections, and the survey and roles that it acts on."""
 
 from __future__ import annotations
 
-import os
-import platform
-import secrets
-import socket
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field, fields, replace
-from datetime import datetime, timezone
-from importlib.metadata import version
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import Any, TypeVar
 
-from requorum import __version__
-from requorum.audit.journal.file import Journal, utc_now
-from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode
-from requorum.audit.journal.records import Run as RunRecord
+from requorum.audit.journal.records import Mode
 from requorum.changes.executor import Executor, Model
 from requorum.decisions import Decisions
 from requorum.diagnosis.bump import describe_second_cluster
@@ -33,29 +24,24 @@ from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.members import may_join
+from requorum.engine.base_run import BaseRun, ByType
 from requorum.engine.comparisons.members import compare_members
 from requorum.engine.platform import Platform
-from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor, as_unreachable
-from requorum.etcd.bump import Bump
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
-from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
-from requorum.remote import CommandEnded, LocalRunner, Remote, UnexpectedOutputError
+from requorum.remote import LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
-from requorum.remote.lock import Owner
-from requorum.remote.step_local import StepLocal
 from requorum.request import Request
 
 T = TypeVar("T")
-NAME_FORMAT = "%Y%m%dT%H%M%SZ"
 
 
 @dataclass(frozen=True)
@@ -65,59 +51,15 @@ class Login:
     auth_enabled: bool = False
 
 
-class ByType:
-    """Holds at most one value of each type, for procedures and platforms whose types the engine does not know."""
-
-    def __init__(self) -> None:
-        self.by_type: dict[type, Any] = {}
-
-    def get(self, kind: type[T]) -> T | None:
-        return self.by_type.get(kind)
-
-    def put(self, value: T) -> T:
-        self.by_type[type(value)] = value
-        return value
-
-
 @dataclass
-class Run:
-    """The state that all processes of a run share. The controller builds it and sends a copy to each worker."""
+class Run(BaseRun):
+    """A run on hosts."""
 
-    mode: Mode
-    inventory: Inventory
-    folder: Path
-    """The directory for this run's journal, reports and fetched backups."""
-    name: str
-    operator: str
-    controller: int
-    """The process ID of the controller."""
-    argv: tuple[str, ...]
     survey: Mapping[str, HostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the etcd hosts, in inventory order."""
-    diagnosis: Diagnosis | None = None
-    """What the procedures have made of the survey."""
-    recovery: str = ""
-    """The name of the run that began the recovery: this one, unless it resumes another."""
-    token: str = field(default_factory=lambda: secrets.token_hex(6))
-    """Identifies this run in host locks."""
-    since: str = field(default_factory=lambda: f"{utc_now()[:19]}Z")
     client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
     platforms: Sequence[Platform[Run]] = ()
-    local_state: ByType = field(default_factory=ByType)
-    """What the platforms and the plugin have read on the control node."""
-    assumed: Diagnosis | None = None
-    """The outage that the current step assumes in place of `diagnosis`. See `checks_readiness`."""
-    approved_plan: str = ""
-    """The SHA-256 of the file given with `--plan-file`."""
-    approved_survivor: str = ""
-    """That plan's survivor."""
-    approved_steps: frozenset[str] = frozenset()
-    """The IDs of the steps that make a change in that plan."""
-    approved_changes: frozenset[str] = frozenset()
-    """The lines that describe those changes."""
-    request: Request = field(default_factory=Request)
-    """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
 
     def __post_init__(self) -> None:
         self.request = replace(self.request, decisions=self.inventory.decisions)
@@ -125,10 +67,8 @@ class Run:
 
     def _open(self, unreached: Mapping[str, Silence | None]) -> None:
         """Create what each process has for itself. `unreached` are the hosts that have not responded yet."""
-        self._step = StepLocal("")
-        self._running: dict[str, str] = {}
+        self._open_journal()
         self._roles: Roles | None = None
-        self.journal = Journal(self.folder / "journal.jsonl")
         hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
         self.diallers = {h.name: Dialler(h, unreached[h.name]) for h in hosts if h.name in unreached}
         self._awaited: dict[str, PendingRead] = {}
@@ -148,11 +88,9 @@ class Run:
         client_hosts = {name: self.remotes[name] for name in self.inventory.client_host_names}
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None
-        self.lock: IO[str] | None = None
         self.has_all_locks = False
         self.resources = ByType()
         self._origin = self
-        self.surveyed_at = time.monotonic()
 
     def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs: the fields. It opens its own connections, journal and lock."""
@@ -214,27 +152,6 @@ class Run:
         self.model = Model(written, client_hosts=beside)
 
     @property
-    def step(self) -> str:
-        """The step that the caller is part of; empty outside a step. Commands are journaled under it."""
-        return self._step.get()
-
-    def step_on(self, host: str) -> str:
-        """Return the step of a command on a host. A thread that a concurrent step has started counts for that host's."""
-        running = self._running.copy()
-        return self.step or running.get(host) or next(iter(running.values()), "")
-
-    @contextmanager
-    def running(self, step: str, host: str) -> Iterator[None]:
-        """Within the block, the caller runs this step on this host."""
-        self._step.set(step)
-        self._running[host] = step
-        try:
-            yield
-        finally:
-            del self._running[host]
-            self._step.set("")
-
-    @property
     def reached(self) -> dict[str, HostFacts]:
         """The facts of the etcd hosts that the survey reached, in inventory order."""
         return {name: facts for name, facts in self.survey.items() if isinstance(facts, HostFacts)}
@@ -261,13 +178,6 @@ class Run:
         return tuple(dict.fromkeys((*self.unreachable_client_hosts, *still)))
 
     @property
-    def current_diagnosis(self) -> Diagnosis:
-        """The diagnosis, or the assumed outage if there is one. Raises RuntimeError before the survey."""
-        if self.diagnosis is None:
-            raise RuntimeError("the cluster has not been surveyed yet")
-        return self.assumed or self.diagnosis
-
-    @property
     def checks_readiness(self) -> bool:
         """This is `--preconditions` on a healthy cluster, so the steps are evaluated for assumed outages."""
         found = self.diagnosis
@@ -285,16 +195,6 @@ class Run:
         finally:
             self.assumed = None
 
-    def defer_if_assumed(self, reason: str = NEEDS_LOST_QUORUM) -> None:
-        """Raise DeferredError if the outage is only assumed. Call this before a read that needs a real one."""
-        if self.assumed is not None:
-            raise DeferredError(reason)
-
-    @property
-    def changes(self) -> bool:
-        """This run may change hosts once the operator has confirmed."""
-        return self.mode in ("recovery", "abort")
-
     @property
     def is_restoring(self) -> bool:
         """This run is to begin or continue a restore of any kind, even if it is refused."""
@@ -308,11 +208,6 @@ class Run:
         return self.diagnosis is not None and self.diagnosis.plan(Login).auth_enabled
 
     @property
-    def acts(self) -> bool:
-        """There is something to do, and nothing prevents it."""
-        return (self.current_diagnosis.rollback or self.current_diagnosis).acts
-
-    @property
     def rollback_plan(self) -> RollbackPlan:
         """The diagnosis's plan for an abort; an empty plan in any other run."""
         return (self.diagnosis.rollback if self.diagnosis else None) or RollbackPlan()
@@ -324,11 +219,6 @@ class Run:
         marker = make_marker(new, self.own_markers, self.current_diagnosis, self.reached)
         decided = record_decisions(self.inventory, self.survey, marker.survivor, self.own_markers)
         return replace(marker, unseen=self._unreachable_since_force, decided=decided)
-
-    @property
-    def bump(self) -> Bump | None:
-        """Whether the revision is bumped; None unless the recovery restores a snapshot or forces a member."""
-        return self.current_diagnosis.bump
 
     @property
     def backed_up(self) -> list[HostFacts]:
@@ -349,45 +239,6 @@ class Run:
     def adopt_recovery(self) -> None:
         """Continue the newest recovery that has a marker in the survey, or else begin one."""
         self.recovery = max((f.marker.recovery for f in self.reached.values() if f.marker), default=self.name)
-
-    @property
-    def backup_folder(self) -> Path:
-        """The directory on the control node for fetched backups."""
-        return self.folder / "backup"
-
-    def keep(self, name: str, content: bytes) -> str:
-        """Write a file to the run's directory and return its name, or "" if it cannot be written.
-
-        The journal has the content or its hash, and decides whether a run can go on with a full disk.
-        """
-        try:
-            (self.folder / name).write_bytes(content)
-        except OSError:
-            with suppress(OSError):
-                (self.folder / name).unlink()
-            return ""
-        return name
-
-    def begin(self) -> None:
-        """Copy the inventory and write the first record of the journal."""
-        packages = ("pytest", "pytest-testinfra", "pytest-xdist", "paramiko", "allure-pytest")
-        versions = (f"requorum {__version__}", f"python {platform.python_version()}")
-        self.journal.add(
-            RunRecord(
-                run=self.name,
-                recovery=self.name,
-                cluster=self.inventory.cluster,
-                mode=self.mode,
-                operator=self.operator,
-                machine=socket.gethostname(),
-                argv=self.argv,
-                versions=versions + tuple(f"{name} {version(name)}" for name in packages),
-                inventory=str(self.inventory.path),
-                inventory_sha256=self.inventory.sha256,
-                reason=self.request.reason,
-                inventory_copy=self.keep(INVENTORY_COPY, self.inventory.source) if self.inventory.source else "",
-            )
-        )
 
     def inspect_hosts(self) -> None:
         """Survey every host. A host that has not responded yet counts as unreachable, until `finish_dials`."""
@@ -505,38 +356,15 @@ class Run:
             {**self.remotes, CONTROL_NODE: local}, self.journal, step, model=self.model, alive=self.has_controller
         )
 
-    def has_controller(self) -> bool:
-        return self.controller in (os.getpid(), os.getppid())
-
-    @property
-    def owner(self) -> Owner:
-        """How this run appears in the hosts' locks."""
-        return Owner(self.token, self.name, self.operator, self.since)
-
     def close(self) -> None:
         """Close every connection and each resource that can be closed, and release the lock."""
         for one in (*self.diallers.values(), *self.remotes.values(), *self.resources.by_type.values(), self.lock):
             if one is not None and hasattr(one, "close"):
                 one.close()
 
-    def _record_command(self, ended: CommandEnded) -> None:
-        step = self.step_on(ended.host)
-        self.journal.add(
-            CommandRan(step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
-        )
-
 
 def new_run(
     mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], platforms: Sequence[Platform[Run]]
 ) -> Run:
-    """Create a run with its own directory under `reports`, named after the UTC time."""
-    parent = reports / inventory.cluster
-    stamp = datetime.now(timezone.utc).strftime(NAME_FORMAT)
-    for name in (stamp, *(f"{stamp}-{n}" for n in range(2, 100))):
-        try:
-            (parent / name).mkdir(parents=True, mode=0o700)
-        except FileExistsError:
-            continue
-        operator = f"{os.environ.get('SUDO_USER') or current_user()}@{socket.gethostname()}"
-        return Run(mode, inventory, parent / name, name, operator, os.getpid(), argv, platforms=platforms)
-    raise FileExistsError(f"{parent / stamp} already exists, as do all its numbered variants")
+    """Create a run on hosts, with its own directory under `reports`."""
+    return Run.create(mode, inventory, reports, argv, platforms=platforms)

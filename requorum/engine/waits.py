@@ -14,7 +14,8 @@ from pathlib import Path
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Ended, HostAwaited
 from requorum.audit.journal.records import Run as RunRecord
-from requorum.engine.run import NAME_FORMAT, Run
+from requorum.engine.base_run import NAME_FORMAT
+from requorum.engine.run import Run
 from requorum.remote.dialler import TIMEOUT_SECONDS
 from requorum.threads import start_daemon
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
-from typing import Literal
+from typing import ClassVar, Literal
 
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.parsing.location import Location
@@ -133,6 +133,8 @@ class Backup:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
+    kind: ClassVar[str] = "hosts"
+    """How etcd is deployed."""
     path: Path
     """The file's path as the operator gave it."""
     sha256: str

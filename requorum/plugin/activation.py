@@ -16,6 +16,7 @@ from requorum.engine import locks
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.controller import WAL_KEY, WORKER_INPUT_KEY, Controller
 from requorum.plugin.output import progress_hooks
 from requorum.plugin.output.confirm import SiteSteps
@@ -26,10 +27,12 @@ from requorum.plugin.scheduling.readiness import ReadinessRunner
 from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
-from requorum.plugin.state import RUN
+from requorum.plugin.state import RUN, on_hosts
 from requorum.request import Request
 
 NAME = "requorum-steps"
+_USUAL_MEMBERS = 5
+"""The most workers for an inventory that leaves it to the survey to find the members."""
 
 
 def start_controller(config: pytest.Config, mode: Mode, request: Request, inventory: Inventory) -> None:
@@ -37,7 +40,7 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     invocation.remember(request)
     plan_approval.load(config, request.plan_file, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
-    options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
+    options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names) or _USUAL_MEMBERS)
     sites = _load_sites(config, mode, inventory)
     passwords.prepare(config, request, [inventory])
     # In the default location, pytest first deletes what earlier sessions left. That can delay the verdict by minutes.
@@ -62,8 +65,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     alluredir.take_over(config)
     if run.changes:
         locks.share_lock(run)
-        for dialler in run.diallers.values():
-            dialler.watch()
+        cluster_of(run).extras.begin_worker()
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
 
 
@@ -94,7 +96,7 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
         steps.run.local_state.put(SiteSteps(step for site in sites.sites for step in site.steps.values()))
         config.pluginmanager.register(sites)
         config.pluginmanager.register(AllureRecorder(steps.run))
-    config.pluginmanager.register(ReadinessRunner(steps.run))
+    config.pluginmanager.register(ReadinessRunner(on_hosts(steps.run)))
     barriers.install(
         config,
         steps.place_of,

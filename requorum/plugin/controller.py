@@ -3,31 +3,25 @@
 from __future__ import annotations
 
 import pickle
-import signal
-import threading
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
 import pytest
 
-from requorum import invocation
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
 from requorum.audit.text import visible
 from requorum.diagnosis.verdict.diagnose import Diagnosis
-from requorum.engine import locks, waits
-from requorum.engine.backups.fetch import BackgroundFetch
-from requorum.engine.fixtures.cluster import Cluster
-from requorum.engine.run import new_run
+from requorum.engine import locks
+from requorum.engine.base_run import BaseRun
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
-from requorum.platforms.registry import platforms_for
-from requorum.plugin import early_changes, options, passwords, signals
-from requorum.plugin.early_changes import EarlyChange, EarlyChangeError
+from requorum.plugin import options, passwords, signals
+from requorum.plugin.cluster import Console, implementation_for
+from requorum.plugin.early_changes import EarlyChangeError
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
@@ -37,18 +31,16 @@ from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flowed, labelled, sentence, unique
 from requorum.plugin.output.pytest_output import quieten_pytest, take_failures
 from requorum.plugin.output.readiness import ASSUMPTION
-from requorum.plugin.output.screen import Screen, Write
+from requorum.plugin.output.screen import Screen
 from requorum.plugin.output.survey import describe_survey, reporting_progress
 from requorum.plugin.output.terminal import BriefFollower, Follower, display_name
 from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.scheduling import barriers
-from requorum.plugin.scheduling.early import import_runbook, run_early_steps
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
-from requorum.plugin.untested_version import OPTION, UNTESTED_ADVICE, untested_version_note
+from requorum.plugin.untested_version import OPTION, check_version
 from requorum.procedures import inspection
-from requorum.procedures.base import Procedure
-from requorum.procedures.registry import Procedures
+from requorum.procedures.description import Description
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
 from requorum.request import Request
@@ -72,9 +64,8 @@ class Controller(StepRunner):
     def __init__(self, config: pytest.Config, mode: Mode, request: Request, inventory: Inventory) -> None:
         # `--collect-only` is not a run, so it leaves no directory.
         reports = options.private_directory(config) if config.option.collectonly else options.reports_of(config)
-        platforms = platforms_for(inventory, is_undelete=bool(request.undelete))
         try:
-            run = new_run(mode, inventory, reports, invocation.typed(), platforms)
+            run = implementation_for(inventory).create_run(mode, request, inventory, reports)
         except OSError as error:
             raise options.usage_error(
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
@@ -86,11 +77,11 @@ class Controller(StepRunner):
         self._write = self._screen.write
         self._is_brief = self._screen.is_brief
         self._status = self._screen.status if self._is_brief else None
+        self._console = Console(config, self._write, self._status)
         self._approval = Approval(config, run, self._write)
         self._plan_writer: PlanWriter | None = None
         self._plan_lines: list[str] = []
         self._follower: Follower | None = None
-        self._fetching: BackgroundFetch | None = None
         self._stopped = self._journal_error_shown = False
         self._failed: list[pytest.TestReport] = []
         self._cut_short: list[pytest.TestReport] = []
@@ -100,8 +91,8 @@ class Controller(StepRunner):
         self._has_ended = self._has_last_block = False
 
     @property
-    def _procedure(self) -> Procedure:
-        return Procedures(self.run).leading
+    def _procedure(self) -> Description[BaseRun]:
+        return self.cluster.procedures.leading
 
     # Before the steps
 
@@ -133,9 +124,7 @@ class Controller(StepRunner):
         if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
             self._follower = self._new_follower()
             self._follower.start()
-            if self._procedure.must_end_serving and self.run.has_all_locks and self.run.inventory.backup.fetch:
-                self._fetching = BackgroundFetch(self.run)
-                self._fetching.start()
+            self.cluster.extras.begin_steps()
 
     def _new_follower(self) -> Follower:
         run, option = self.run, self._config.option
@@ -160,14 +149,10 @@ class Controller(StepRunner):
         if may_change:
             locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
-        waits.recall_waits(run)
-        with ThreadPoolExecutor(max_workers=1) as pool:  # The survey mostly waits for the hosts.
-            if may_change:
-                pool.submit(import_runbook, self._config)  # pytest reports any error when it collects the steps
-            self._examine(may_change=may_change)
+        self.cluster.examine(self._console, may_change=may_change)
         self._show_survey()
         self._check_locks(may_change=may_change)
-        if note := self._check_version(will_change=may_change and run.acts):
+        if note := check_version(run, will_change=may_change and run.acts):
             needs = () if run.request.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
             self._write(labelled("untested", note, *needs), "bold")
         if self.mode == "plan" and run.acts:
@@ -180,54 +165,22 @@ class Controller(StepRunner):
         """Get the confirmation and the locks. Neither is needed if a step will refuse before anything can change."""
         run = self.run
         with reporting_progress(run, self._write, self._status):
-            if not run_early_steps(self._config, run):
+            if not self.cluster.extras.run_early_steps(self._config):
                 return
         self._approval.require(self.sites)
         confirm(run, self._config, self._write)
-        locks.lock_all_hosts(run)
+        self.cluster.lock()
         with reporting_progress(run, self._write, self._status):
             resurvey_if_stale(run)
         self._approval.require(self.sites)
 
-    def _examine(self, *, may_change: bool) -> None:
-        """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""
-        run = self.run
-        with reporting_progress(run, self._write, self._status):
-            inspection.examine(run, may_go_ahead=may_change)
-            if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
-                inspection.examine(run)
-        try:
-            if may_change and not run.request.undelete and early_changes.find_sources(run):
-                self._change_early(early_changes.put_data_back)
-            if may_change and early_changes.find_unfenced(run):
-                self._change_early(early_changes.fence_hosts)
-        finally:
-            inspection.record_survey(run)
-
-    def _change_early(self, change: EarlyChange) -> None:
-        locks.refuse_if_locked(self.run, self.run.request.break_lock)
-        self._check_version(will_change=True)
-        change(self.run, self._config, self._write)
-        with reporting_progress(self.run, self._write, self._status):
-            inspection.examine(self.run)
-
     def _check_locks(self, *, may_change: bool) -> None:
         run, breaking = self.run, self.run.request.break_lock
         if not may_change:
-            for holder, hosts in locks.holders(run).items():
+            for holder, hosts in self.cluster.lock_holders().items():
                 self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
         elif run.acts or breaking or self._procedure.terms.is_rollback:  # a run that just began has no marker yet
-            locks.refuse_if_locked(run, breaking)
-            if breaking and not locks.locked_by(run, breaking):
-                unlocked = f"No reachable host is locked, by run {breaking} or any other."
-                self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
-
-    def _check_version(self, *, will_change: bool) -> str:
-        """Return the note on an untested version of etcd. Raises NotConfirmedError if that version forbids a change."""
-        note = untested_version_note(self.run)
-        if note and will_change and not self.run.request.allow_untested_version:
-            raise NotConfirmedError(note, UNTESTED_ADVICE)
-        return note
+            self.cluster.require_unlocked(self._console)
 
     def _show_survey(self) -> None:
         has_failure_blocks = not self._config.option.collectonly
@@ -318,8 +271,7 @@ class Controller(StepRunner):
         if self._config.option.collectonly:
             return
         self._resolve_interrupted_steps()
-        if self._fetching:
-            finish_fetching(self._fetching, self._write)
+        self.cluster.extras.end_steps(self._write)
         final: Diagnosis | None = self.run.current_diagnosis
         if self.run.changes and self.run.acts:
             should_serve = self._procedure.must_end_serving and not session.testsfailed
@@ -377,7 +329,7 @@ class Controller(StepRunner):
         try:
             with reporting_progress(self.run, self._write, self._status), loading_renderers():
                 while True:
-                    diagnosis = Cluster(self.run).diagnose_again()
+                    diagnosis = self.cluster.diagnose_at_end()
                     if not (diagnosis.settling or diagnosis.down) or time.monotonic() >= deadline:
                         return diagnosis
                     time.sleep(0.5)
@@ -401,8 +353,7 @@ class Controller(StepRunner):
         if self._plan_writer and not self._config.option.collectonly:
             self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
         try:
-            if ended.exit == 0 or not self.run.has_all_locks:  # A step may have failed because a host came back.
-                waits.record_waits(self.run)
+            self.cluster.extras.record_end(has_succeeded=ended.exit == 0)
             self.run.journal.add(self._last_record)
         except JournalError as error:
             self._write_error("The outcome is missing from the journal.", error)
@@ -510,28 +461,3 @@ class Controller(StepRunner):
         super().pytest_unconfigure()
         if self._refused is not None:
             self._refused.exitstatus = self._last_record.exit
-
-
-QUIET_SECONDS = 1.0
-"""A shorter wait is not announced."""
-
-
-def finish_fetching(background: BackgroundFetch, write: Write) -> None:
-    """Wait for the pending fetches, unless the operator skips them, and name the backups that are only on their hosts."""
-    skipped = threading.Event()
-    previous = {number: signal.getsignal(number) for number in signals.NUMBERS}
-    for number in signals.NUMBERS:
-        if number != signal.SIGHUP or previous[number] is not signal.SIG_IGN:
-            signal.signal(number, lambda *_: skipped.set())
-    try:
-        if not background.finish(QUIET_SECONDS) and not skipped.is_set():
-            write(labelled("waiting", "Fetching the backups before the run ends. Press Ctrl-C to skip that."), "")
-            while not (background.finish(0.1) or skipped.is_set()):
-                continue
-        background.close()
-    finally:
-        for number, handler in previous.items():
-            signal.signal(number, handler)
-    if left := background.unfetched():
-        places = (f"{one.host}:{one.place}" for one in left)
-        write(labelled("warning", "These backups are only on their hosts. A rerun fetches them:", *places), "")

@@ -23,8 +23,8 @@ from requorum.audit.integrity.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, 
 from requorum.audit.integrity.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
 from requorum.audit.journal.file import SEAL, JournalError
 from requorum.audit.journal.records import Ended
+from requorum.engine.base_run import BaseRun
 from requorum.engine.earlier_runs import MAX_BYTES
-from requorum.engine.run import Run
 from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
@@ -51,7 +51,7 @@ def _load_renderers() -> None:
 
 
 class Evidence:
-    def __init__(self, config: pytest.Config, run: Run, write: Write) -> None:
+    def __init__(self, config: pytest.Config, run: BaseRun, write: Write) -> None:
         self._alluredir, self._run, self._write = alluredir_of(config), run, write
         self._is_brief = is_brief(config)
         self._signer: Signer | None = None

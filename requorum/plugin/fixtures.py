@@ -6,7 +6,7 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum.plugin.state import run_of
+from requorum.plugin.state import current_run
 
 OF_A_HOST = {
     "etcd": "requorum.engine.fixtures.cluster:EtcdMember",
@@ -23,6 +23,7 @@ OF_THE_RUN = {
     "ansible": "requorum.platforms.ansible.fixture:AnsibleGroup",
     "control_plane": "requorum.platforms.kubernetes.fixture:ControlPlane",
     "flannel": "requorum.platforms.flannel.fixture:FlannelHosts",
+    "statefulset": "requorum.statefulset.fixture:StatefulSet",
     "masters": "requorum.platforms.openshift.fixture:Masters",
 }
 """The fixtures that are made from the run alone."""
@@ -36,13 +37,13 @@ def target(request: pytest.FixtureRequest) -> str:
 
 def _define(name: str, place: str) -> object:
     def of_a_host(request: pytest.FixtureRequest, target: str) -> object:
-        return resolve_name(place)(run_of(request.config), target)
+        return resolve_name(place)(current_run(request.config), target)
 
     def of_the_run(request: pytest.FixtureRequest) -> object:
-        return resolve_name(place)(run_of(request.config))
+        return resolve_name(place)(current_run(request.config))
 
     function = of_a_host if name in OF_A_HOST else of_the_run
-    function.__doc__ = f"See `requorum.api.{place.partition(':')[2]}`."
+    function.__doc__ = f"See `{place.replace(':', '.')}`."
     return pytest.fixture(function, name=name)
 
 

@@ -19,10 +19,9 @@ from requorum.audit.journal.records import (
 )
 from requorum.audit.text import plural, title_of
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
-from requorum.engine.run import Run
-from requorum.facts.host import UnreachableHost
-from requorum.plugin.output.layout import sentence, unique
-from requorum.procedures.registry import Procedures
+from requorum.engine.base_run import BaseRun
+from requorum.plugin.cluster import cluster_of
+from requorum.plugin.output.layout import unique
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
@@ -118,7 +117,7 @@ def describe_run_changes(journal: Journal) -> str:
     return f"{applied}. See the report." if total.changed else "This run has changed nothing so far."
 
 
-def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = "", status: int = 0) -> Ended:
+def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: str = "", status: int = 0) -> Ended:
     """Return the last record of a run. Its answer has one fact per line, the most important first.
 
     Args:
@@ -127,7 +126,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         refused: why no step was started, if that is so.
         status: pytest's own exit status.
     """
-    total, first, procedure = tally(run.journal), run.diagnosis, Procedures(run).leading
+    total, first, procedure = tally(run.journal), run.diagnosis, cluster_of(run).procedures.leading
     healthy = final.members if final is not None and _is_serving(final) else ()
     missing: tuple[str, ...] = ()
     if final is not None:
@@ -158,12 +157,16 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         result, code = "failed", FAILED
         answer = [f"Every step passed, but the final verdict is {final.reported_verdict.value}.", *reasons, RERUN]
     else:
-        result, code, awaits = ("recovered" if total.changed else "healthy"), DONE, _awaited(run, final, missing)
+        result, code, awaits = (
+            ("recovered" if total.changed else "healthy"),
+            DONE,
+            cluster_of(run).describe_awaited(final, missing),
+        )
         answer = [*count, *awaits, *_remarks(run)]
         if not total.changed:
             answer += [UNCHANGED if awaits else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
-    if final is not None and (unfenced := _unfenced_warning(run, final)):
-        answer = [*unfenced, *(count if code == DONE else answer)]
+    if final is not None and (dangers := cluster_of(run).extras.describe_dangers(final)):
+        answer = [*dangers, *(count if code == DONE else answer)]
         result, code = ("failed", FAILED) if code == DONE else (result, code)
     return Ended(
         result=result,
@@ -185,7 +188,7 @@ def _is_serving(diagnosis: Diagnosis) -> bool:
 
 
 def _unsuccessful(
-    run: Run, total: Tally, *, stopped: bool, status: int, count: Sequence[str]
+    run: BaseRun, total: Tally, *, stopped: bool, status: int, count: Sequence[str]
 ) -> tuple[str, int, list[str]] | None:
     """Return the result class, exit code and answer of a run whose steps did not all pass; otherwise None."""
     failed = total.failed or status == pytest.ExitCode.TESTS_FAILED  # a full disk can keep a failure out of the journal
@@ -201,9 +204,12 @@ def _unsuccessful(
     if failed and run.checks_readiness:
         return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:
-        why = next(filter(None, (one.explain_refusal() for one in Procedures(run).all)), "It is not safe to continue.")
+        why = next(
+            filter(None, (one.explain_refusal() for one in cluster_of(run).procedures.all)),
+            "It is not safe to continue.",
+        )
         return "refused", REFUSED, [why, UNCHANGED]
-    if failed and Procedures(run).leading.must_end_serving and not total.blocked and count:
+    if failed and cluster_of(run).procedures.leading.must_end_serving and not total.blocked and count:
         return "failed", FAILED, [*count, "A step failed, and the other steps continued.", fix]
     if failed:
         return "failed", FAILED, ["A step failed, and the run did not finish.", fix]
@@ -213,15 +219,14 @@ def _unsuccessful(
     return None
 
 
-def _dry_run(run: Run, total: Tally) -> str:
+def _dry_run(run: BaseRun, total: Tally) -> str:
     """Return what a successful run that changes nothing has shown."""
     if run.mode == "checks" and total.skipped:
         return f"No check failed, but {len(total.skipped)} of {total.passed + len(total.skipped)} did not complete."
     if run.mode == "checks":
         return "Every check passed."
     if run.checks_readiness:
-        unreachable = [name for name in run.inventory.all_names if name not in run.all_reached]
-        left_out = f"\nUnreachable, and so not evaluated: {_short_names(unreachable, run)}." if unreachable else ""
+        left_out = cluster_of(run).extras.describe_unevaluated()
         return f"Every precondition that can be evaluated on a healthy cluster is met.{left_out}"
     if not run.acts:
         return "There is nothing to do."
@@ -230,62 +235,15 @@ def _dry_run(run: Run, total: Tally) -> str:
     if run.mode == "preconditions":
         return "Every precondition is met now, or will be met by an earlier step."
     hosts = {change.host for change in total.simulated}
-    noun = Procedures(run).leading.terms.noun
+    noun = cluster_of(run).procedures.leading.terms.noun
     return f"A {noun} would apply {plural(len(total.simulated), 'change')} on {plural(len(hosts), 'host')}."
 
 
-def _unfenced_warning(run: Run, final: Diagnosis) -> list[str]:
-    """Return a warning about removed members that came back during the recovery, too late to be fenced."""
-    late = [name for name in final.unfenced if name not in run.reached]
-    if not late or not Procedures(run).leading.must_end_serving:
-        return []
-    advice = ["Run the same command again at once. It starts by fencing."] if final.may_continue else final.advice
-    return [f"Back with old data and NOT FENCED: {_short_names(late, run)}.", *advice]
-
-
-def _remarks(run: Run) -> list[str]:
-    return [line for procedure in Procedures(run).all for line in procedure.remarks()]
+def _remarks(run: BaseRun) -> list[str]:
+    return [line for procedure in cluster_of(run).procedures.all for line in procedure.remarks()]
 
 
 def _empty_store_warning(diagnosis: Diagnosis | None) -> list[str]:
     """Return a warning for a healthy cluster that was never written to: all its members may have been emptied."""
     is_empty = diagnosis is not None and diagnosis.verdict is Verdict.HEALTHY and diagnosis.never_written
     return [NEVER_WRITTEN_WARNING] if is_empty else []
-
-
-def _awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list[str]:
-    """Return what the missing members and the unreachable client-only hosts are waiting for."""
-    if back := [name for name in missing if name in final.joiners]:
-        return [f"{_short_names(back, run)} {_is_or_are(back)} back. {RERUN}"]
-    rejoin = run.inventory.etcd.rejoin
-    excluded = [name for name in missing if rejoin is not None and name not in rejoin]
-    explained, reasons = set(excluded), dict[str, list[str]]()
-    for problem in run.current_diagnosis.left_out:
-        explained.add(problem.host)
-        reasons.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
-    lines, away = [f"Left out {_short_names(names, run)}: {reason}" for reason, names in reasons.items()], []
-    lines += ["Then run the same command again."] if reasons else []
-    for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
-        host = run.all_hosts.get(name)
-        if isinstance(host, UnreachableHost) and host.alive:
-            who = f"The jump host of {_short_names([name], run)}" if host.jump else _short_names([name], run)
-            lines.append(f"{who} responds, but the host could not be inspected: {sentence(host.reason)}")
-            lines += [sentence(host.advice), "Then run the same command again."]
-        else:
-            away.append(name)
-    if away:
-        lines.append(f"Run the same command when {_short_names(away, run)} {_is_or_are(away)} back.")
-    if excluded:
-        lines.append(f"`rejoin` in the inventory excludes {_short_names(excluded, run)}.")
-    return lines
-
-
-def _is_or_are(names: Sequence[str]) -> str:
-    return "is" if len(names) == 1 else "are"
-
-
-def _short_names(names: Sequence[str], run: Run) -> str:
-    """Return a list of hosts, without their domains if the short names are unique."""
-    short = [host.partition(".")[0] for host in run.inventory.all_names]
-    is_unique = len(set(short)) == len(short)
-    return ", ".join(name.partition(".")[0] if is_unique and not name[0].isdigit() else name for name in names)

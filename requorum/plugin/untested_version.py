@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from requorum import bundle
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
 from requorum.etcd.versions import capabilities
+from requorum.plugin.cluster import cluster_of
+from requorum.plugin.output.confirm import NotConfirmedError
 
 OPTION = "--allow-untested-version"
 UNTESTED_ADVICE = (
@@ -13,13 +15,16 @@ UNTESTED_ADVICE = (
 )
 
 
-def untested_version_note(run: Run) -> str:
+def untested_version_note(run: BaseRun) -> str:
     """Return a sentence that names the hosts with an untested etcd version; empty if there are none."""
-    hosts: dict[str, list[str]] = {}
-    for name, facts in run.reached.items():
-        serving = facts.api.status.version if facts.api.status else ""
-        for version in dict.fromkeys((facts.machine.etcd_version, serving)):
-            if capabilities(version).supported and capabilities(version).untested:
-                hosts.setdefault(version, []).append(name)
+    hosts = {version: names for version, names in cluster_of(run).versions().items() if capabilities(version).untested}
     found = "; ".join(f"{version} on {', '.join(names)}" for version, names in hosts.items())
     return f"Requorum has not been rehearsed with this version of etcd: {found}." if hosts else ""
+
+
+def check_version(run: BaseRun, *, will_change: bool) -> str:
+    """Return the note on an untested version of etcd. Raises NotConfirmedError if that version forbids a change."""
+    note = untested_version_note(run)
+    if note and will_change and not run.request.allow_untested_version:
+        raise NotConfirmedError(note, UNTESTED_ADVICE)
+    return note

@@ -50,7 +50,8 @@ with quick_imports():
     from requorum.remote import testinfra_host
     from requorum.engine.run import Run
     from requorum.engine.survey.surveyor import PendingRead
-    from requorum.plugin import controller, options, untested_version
+    from requorum.plugin import options
+from requorum.plugin.hosts.cluster import HostCluster
     from requorum.problems import Problem
     from requorum.procedures import inspection
     from requorum.plugin.state import run_of
@@ -97,9 +98,8 @@ def fake_survey(run, **_):
 
 
 if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):
-    note = untested_version.untested_version_note
-    hosts = Fake(reached={"b": Fake(api=Fake(status=None), machine=Fake(etcd_version=VERSION))})
-    controller.untested_version_note = untested_version.untested_version_note = lambda run: note(hosts)
+    hosts = HostCluster(Fake(reached={"b": Fake(api=Fake(status=None), machine=Fake(etcd_version=VERSION))}))
+    HostCluster.versions = lambda cluster, versions=hosts.versions(): versions
 
 Run.pending_hosts = lambda run: dict(PENDING)
 inspection.examine = fake_survey

@@ -10,9 +10,10 @@ import pytest
 
 from requorum.audit.integrity.seal import REPORT
 from requorum.audit.journal.file import JournalError
-from requorum.engine.run import Run
-from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
+from requorum.engine.base_run import BaseRun
+from requorum.engine.survey.cluster_status import ClusterStatus
 from requorum.inventory import Inventory, InventoryError, load
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import INTERRUPTED, tally
 from requorum.plugin.output.layout import flatten
 from requorum.remote.credentials import CredentialsError, current
@@ -34,10 +35,10 @@ class Findings:
     """The run's directory; None if the run has no journal."""
 
 
-def findings_of(run: Run) -> Findings:
+def findings_of(run: BaseRun) -> Findings:
     if not run.journal.path.exists():
         return Findings()
-    status = cluster_status(run.inventory, run.reached.values(), run.diagnosis) if run.diagnosis else ClusterStatus()
+    status = cluster_of(run).status() if run.diagnosis else ClusterStatus()
     report = str(run.folder / REPORT if (run.folder / REPORT).exists() else run.folder)
     try:
         total = tally(run.journal)

@@ -10,18 +10,16 @@ import pytest
 
 from requorum import invocation
 from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
-from requorum.engine import locks
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.pytest_output import uncaptured
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.signals import STOP_SIGNALS
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import Step
-from requorum.procedures import inspection
 from requorum.procedures.base import Item
 from requorum.procedures.consequences import NOT_BINDING
-from requorum.procedures.registry import Procedures
 from requorum.remote.errors import AdvisedError
 
 FRESH_SECONDS = 5.0
@@ -40,43 +38,43 @@ class NotConfirmedError(AdvisedError):
     """The operator did not confirm, or could not be asked."""
 
 
-def confirmation_text(run: Run, *, is_brief: bool = False) -> str:
+def confirmation_text(run: BaseRun, *, is_brief: bool = False) -> str:
     """Return the text that the operator confirms: what will happen and what may be lost."""
     return _render(run, [*_consequences(run), *_broken_locks(run)], is_brief=is_brief)
 
 
-def plan_summary(run: Run, *, is_brief: bool = False) -> str:
+def plan_summary(run: BaseRun, *, is_brief: bool = False) -> str:
     """Return the summary that ends `--plan`. It is the confirmation without the locks, which a plan never breaks."""
-    noun = Procedures(run).leading.planned
+    noun = cluster_of(run).procedures.leading.planned
     heading = f"Summary: what a {noun} of cluster {run.inventory.cluster} will do"
     return _render(run, [("", heading), *_items(run)], is_brief=is_brief)
 
 
-def _render(run: Run, items: Sequence[Item], *, is_brief: bool) -> str:
+def _render(run: BaseRun, items: Sequence[Item], *, is_brief: bool) -> str:
     """Lay out the items. The brief form takes fewer lines, but leaves nothing out."""
     if is_brief:
         items = [(label, flowed(text)) for label, text in merge_hosts(items, run.inventory.all_names)]
     return "\n".join(wrap(text, f"{label + ':':10} " if label else "") for label, text in items)
 
 
-def _consequences(run: Run) -> list[Item]:
-    return [("", Procedures(run).leading.heading()), *_items(run)]
+def _consequences(run: BaseRun) -> list[Item]:
+    return [("", cluster_of(run).procedures.leading.heading()), *_items(run)]
 
 
-def _binding_consequences(run: Run) -> list[Item]:
+def _binding_consequences(run: BaseRun) -> list[Item]:
     return [item for item in _consequences(run) if item[0] not in NOT_BINDING]
 
 
-def _items(run: Run) -> Iterator[Item]:
+def _items(run: BaseRun) -> Iterator[Item]:
     """Yield what the procedures, the platforms and the site steps will do, and what can be undone."""
-    procedures = Procedures(run)
+    procedures = cluster_of(run).procedures
     defined = sorted(run.local_state.get(SiteSteps) or (), key=lambda step: step.number)
     steps = [step for step in defined if procedures.leading.selects(step.when) and (not step.on or run.hosts(step.on))]
     for procedure in procedures.active:
         yield from procedure.consequences()
     if run.inventory.decisions and not procedures.leading.terms.is_rollback:
         yield "Decided", " ".join(f"`{flag}`" for flag in run.inventory.decisions.flags)
-    yield from run.planned_client_changes()
+    yield from cluster_of(run).extras.describe_client_changes()
     yield from procedures.leading.exceptions()
     yield from (("Site step", f"{step.number} {step.title}") for step in steps)
     if steps and not procedures.leading.terms.is_rollback:
@@ -85,13 +83,13 @@ def _items(run: Run) -> Iterator[Item]:
         yield from procedure.closing(has_site_steps=bool(steps))
 
 
-def _broken_locks(run: Run) -> Iterator[Item]:
+def _broken_locks(run: BaseRun) -> Iterator[Item]:
     """Yield the locks that `--break-lock` breaks. Any other lock has already made the run refuse."""
-    for holder, hosts in locks.holders(run).items():
+    for holder, hosts in cluster_of(run).lock_holders().items():
         yield "Unlock", (f"{', '.join(hosts)}. The lock of {holder} will be broken.")
 
 
-def confirm(run: Run, config: pytest.Config, write: Write) -> None:
+def confirm(run: BaseRun, config: pytest.Config, write: Write) -> None:
     """Show what will happen, get the confirmation and record it with the text.
 
     The text is shown even if the confirmation comes from the command line or the inventory.
@@ -101,12 +99,12 @@ def confirm(run: Run, config: pytest.Config, write: Write) -> None:
     """
     text = confirmation_text(run, is_brief=is_brief(config))
     write(f"\n{text}", "")
-    listing = (labelled(*item) for item in Procedures(run).leading.listing())
+    listing = (labelled(*item) for item in cluster_of(run).procedures.leading.listing())
     text = "\n\n".join((*listing, text))  # the text refers to the listing, which is already on the screen
     ask(run, config, write, text, run.keep(CONFIRMATION, f"{text}\n".encode(errors="backslashreplace")))
 
 
-def ask(run: Run, config: pytest.Config, write: Write, text: str, file: str = "") -> None:
+def ask(run: BaseRun, config: pytest.Config, write: Write, text: str, file: str = "") -> None:
     """Get and record the confirmation of a text that has been shown. Raises NotConfirmedError."""
     cluster = run.inventory.cluster
 
@@ -148,7 +146,7 @@ def _confirmed_command(cluster: str) -> str:
     return invocation.repeated([*words[:end], "--confirm", cluster, *words[end:]])
 
 
-def resurvey_if_stale(run: Run) -> None:
+def resurvey_if_stale(run: BaseRun) -> None:
     """Survey again if the confirmed survey may be out of date. Call this while holding the hosts' locks.
 
     The operator may have taken a long time to confirm. Or another run may have lost its connections and continued under
@@ -158,13 +156,9 @@ def resurvey_if_stale(run: Run) -> None:
         NotConfirmedError: the run would now do something other than what was confirmed.
         RemoteError: the survey failed.
     """
-    is_fresh = time.monotonic() - run.surveyed_at <= FRESH_SECONDS
-    if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
-        return
-    confirmed, recovery = _binding_consequences(run), run.recovery
-    run.local_state.put(EarlyResults())
-    inspection.examine(run, may_go_ahead=True)
-    inspection.record_verdict(run)
+    confirmed = _binding_consequences(run)
+    recovery = run.recovery
+    cluster_of(run).examine_again(is_stale=time.monotonic() - run.surveyed_at > FRESH_SECONDS)
     current = _binding_consequences(run)
     if current == confirmed and run.acts and run.recovery == recovery:
         return

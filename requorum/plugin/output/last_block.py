@@ -14,7 +14,8 @@ from requorum.audit.journal.records import Ended, PlannedStep
 from requorum.audit.report.terms import RECOVERY, Terms
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.wording import Routine
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
 from requorum.plugin.output.alike import merge_advice, merge_problems
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, grouped, labelled, sentence, unique
@@ -22,7 +23,6 @@ from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.output.terminal import display_name
 from requorum.plugin.steps.failure import EFFECTS, Failure
 from requorum.problems import Problem
-from requorum.procedures.registry import Procedures
 
 _DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 _TONES = {
@@ -47,14 +47,14 @@ def outcome_line(ended: Ended, answer: str, terms: Terms = RECOVERY) -> tuple[st
     return labelled(name, answer), "passed" if ended.exit == DONE else "failed"
 
 
-def blocking_problems(run: Run) -> tuple[Problem, ...]:
-    refusal = Procedures(run).leading.refusal
+def blocking_problems(run: BaseRun) -> tuple[Problem, ...]:
+    refusal = cluster_of(run).procedures.leading.refusal
     return refusal.problems if refusal else ()
 
 
-def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
+def unshown_refusal(run: BaseRun, is_shown: Callable[[str], bool]) -> list[str]:
     """Return the blocking problems and their advice, except for what a failure block has shown."""
-    refusal = Procedures(run).leading.refusal
+    refusal = cluster_of(run).procedures.leading.refusal
     found = blocking_problems(run)
     unshown = [one for one in merge_problems(found) if not (is_shown(one.headline) or is_shown(one.summary))]
     problems = [f"[{one.code}] {one.headline}" for one in unshown]
@@ -85,7 +85,7 @@ def skipped_steps(steps: Sequence[tuple[PlannedStep, str]]) -> list[str]:
     return [labelled("skipped", *lines)] if lines else []
 
 
-def counts(run: Run, total: Tally) -> list[str]:
+def counts(run: BaseRun, total: Tally) -> list[str]:
     """Return how many checks, or how many preconditions of a healthy cluster, ended in each way. Raises JournalError."""
     if run.mode == "checks":
         return [labelled("checks", f"{total.passed} passed, {len(total.failed)} failed, {len(total.skipped)} skipped")]
@@ -94,19 +94,19 @@ def counts(run: Run, total: Tally) -> list[str]:
     return []
 
 
-def precondition_counts(run: Run) -> str:
+def precondition_counts(run: BaseRun) -> str:
     """Return the counts of a healthy cluster's preconditions. Raises JournalError."""
     return Readiness(entry.record for entry in run.journal.entries()).describe_counts()
 
 
-def cluster_state(run: Run, ended: Ended, final: Diagnosis | None, *, is_brief: bool = False) -> list[str]:
+def cluster_state(run: BaseRun, ended: Ended, final: Diagnosis | None, *, is_brief: bool = False) -> list[str]:
     """Return the verdict, the survivor or snapshot, the members' health and the tasks that are left to the operator.
 
     The brief form does not repeat what the survey and the confirmation have shown.
     """
     if not ended.verdict:
         return []
-    procedures, acted = Procedures(run), run.changes and run.acts
+    procedures, acted = cluster_of(run).procedures, run.changes and run.acts
     is_summarized = run.acts and run.mode in ("recovery", "plan")
     lines = [] if is_brief else [labelled("verdict", f"{ended.verdict} (at the start)" if acted else ended.verdict)]
     if ended.survivor and run.acts and not (is_brief and is_summarized):
@@ -149,9 +149,9 @@ class FailedStep:
     """What the run had changed by then; empty if the outcome already says that nothing was changed."""
 
 
-def describe_failures(run: Run, failed: Sequence[FailedStep], reason: str = "", advice: str = "") -> list[str]:
+def describe_failures(run: BaseRun, failed: Sequence[FailedStep], reason: str = "", advice: str = "") -> list[str]:
     """Return the causes, followed by the advice. `reason` and `advice` are those of a refusal before the first step."""
-    refusal = Procedures(run).leading.refusal
+    refusal = cluster_of(run).procedures.leading.refusal
     lines = [labelled("cause", reason)] if reason else []
     problems: list[Problem] = []
     for group in grouped(((one.title, one.failure.expected, one.failure.effect), one) for one in failed).values():
@@ -176,7 +176,7 @@ def describe_failures(run: Run, failed: Sequence[FailedStep], reason: str = "", 
     return lines
 
 
-def _describe_step(run: Run, group: Sequence[FailedStep], shown: Sequence[Problem]) -> list[str]:
+def _describe_step(run: BaseRun, group: Sequence[FailedStep], shown: Sequence[Problem]) -> list[str]:
     """Return the block of a step that failed in the same phase on these hosts."""
     last, failures = group[-1], sorted((one.failure for one in group), key=lambda failure: failure.host)
     hosts = unique(failure.host for failure in failures)
@@ -194,7 +194,7 @@ def _describe_step(run: Run, group: Sequence[FailedStep], shown: Sequence[Proble
     return lines
 
 
-def _causes(run: Run, problems: Iterable[Problem]) -> list[str]:
+def _causes(run: BaseRun, problems: Iterable[Problem]) -> list[str]:
     """Return each problem once for all the hosts that have it, without the evidence that it quotes."""
     found = run.diagnosis
     # In a refusal, the survey has left to the problems whatever they quote.

@@ -21,17 +21,17 @@ from requorum.audit.journal.records import PlanRecorded
 from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import Plan, PlanFileError
 from requorum.audit.text import plural
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
 from requorum.inventory import Inventory
 from requorum.plugin import options
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.confirm import NotConfirmedError, plan_summary
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.plans import differences as plan_differences
-from requorum.plugin.plans.basis import basis_of, placeholders_of, simulated_changes
+from requorum.plugin.plans.basis import placeholders_of, simulated_changes
 from requorum.plugin.plans.simulation import SimulationError, simulate
 from requorum.plugin.site.collection import SiteCollection
-from requorum.procedures.registry import Procedures
 
 _WITHOUT = "To go on without an approved plan, omit --plan-file."
 
@@ -72,15 +72,10 @@ def load(config: pytest.Config, given: str | None, inventory: Inventory) -> None
     config.stash[APPROVED] = Approved(plan, content)
 
 
-def plan_in_force(run: Run) -> str:
-    """Return the hash of the plan under which the unfinished recovery runs; empty if there is none."""
-    return max((facts.marker.plan for facts in run.reached.values() if facts.marker), default="")
-
-
 class Approval:
     """Holds one recovery to its plan. Create it before the survey, which keeps the plan's survivor where it can."""
 
-    def __init__(self, config: pytest.Config, run: Run, write: Write) -> None:
+    def __init__(self, config: pytest.Config, run: BaseRun, write: Write) -> None:
         self._config, self._run, self._write = config, run, write
         self._approved = config.stash.get(APPROVED, None)
         self._checked_survey: float | None = None
@@ -92,9 +87,9 @@ class Approval:
     def require(self, sites: SiteCollection | None) -> None:
         """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""
         run, approved, is_first = self._run, self._approved, self._checked_survey is None
-        if not Procedures(run).leading.must_end_serving or self._checked_survey == run.surveyed_at:
+        if not cluster_of(run).procedures.leading.must_end_serving or self._checked_survey == run.surveyed_at:
             return
-        self._checked_survey, in_force = run.surveyed_at, plan_in_force(run)
+        self._checked_survey, in_force = run.surveyed_at, cluster_of(run).plan_in_force()
         if approved is None:
             if in_force and is_first:
                 began = f"Recovery {run.recovery} began under the approved plan {in_force[:12]}."
@@ -108,7 +103,7 @@ class Approval:
                 [f"{began} This one is {approved.sha256[:12]}."],
                 f"Resume with that plan. It is the {plan_file.NAME} in the directory of each run under it.\n{_WITHOUT}",
             )
-        is_resumed = bool(in_force) or self._is_finishing(approved)
+        is_resumed = bool(in_force) or cluster_of(run).extras.is_finishing(approved.sha256)
         differences = self._differences(approved, sites, is_resumed=is_resumed)
         if differences and is_resumed:
             self._refuse(approved, differences, f"Undo the difference, then run the same command again.\n{_WITHOUT}")
@@ -134,18 +129,9 @@ class Approval:
                 return [labelled("plan", f"{self._approved.sha256[:12]}: {comparison.counts}")]
         return []
 
-    def _is_finishing(self, approved: Approved) -> bool:
-        """Return whether the plan's recovery was stopped while it removed its markers, and only the force marker is left."""
-        run, diagnosis = self._run, self._run.current_diagnosis
-        survivor = run.reached.get(diagnosis.survivor)
-        is_ours = bool(
-            survivor and survivor.api.is_healthy and survivor.forced_by and survivor.forced_by.plan == approved.sha256
-        )
-        return is_ours and not (diagnosis.others or diagnosis.joiners or diagnosis.removals or diagnosis.missing)
-
     def _differences(self, approved: Approved, sites: SiteCollection | None, *, is_resumed: bool) -> list[str]:
         run, plan = self._run, approved.plan
-        now = basis_of(run, sites)
+        now = cluster_of(run).plan_basis(sites)
         if is_resumed:
             return plan_differences.on_resume(plan.basis, now)
         differences = plan_differences.at_start(plan.basis, now)
@@ -197,10 +183,10 @@ class Approval:
 class PlanWriter:
     """Create it before the steps, which change the simulated hosts. That raises RemoteError if a host cannot be read."""
 
-    def __init__(self, config: pytest.Config, run: Run, sites: SiteCollection | None) -> None:
+    def __init__(self, config: pytest.Config, run: BaseRun, sites: SiteCollection | None) -> None:
         self._config, self._run = config, run
-        self._basis, self._summary = basis_of(run, sites), plan_summary(run).splitlines()
-        self._in_force = plan_in_force(run)
+        self._basis, self._summary = cluster_of(run).plan_basis(sites), plan_summary(run).splitlines()
+        self._in_force = cluster_of(run).plan_in_force()
 
     def write(self, *, has_passed: bool) -> list[str]:
         """Write the file and journal its hash. Return the lines for the last block: how to run it, or why there is none."""

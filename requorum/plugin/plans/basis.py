@@ -10,8 +10,10 @@ from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, Re
 from requorum.audit.plan_file import RECOVERY, REPORTS, Basis, PlannedChange, stable_text
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.base_run import BaseRun
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.site.collection import SiteCollection
 from requorum.procedures.registry import Procedures
 
@@ -84,7 +86,7 @@ def _site_files(sites: SiteCollection | None) -> dict[str, str]:
     }
 
 
-def placeholders_of(run: Run) -> tuple[tuple[str, str], ...]:
+def placeholders_of(run: BaseRun) -> tuple[tuple[str, str], ...]:
     """Return the names and paths that depend on the run or its control node, each with what a plan has in its place."""
     inventory = run.inventory
     paths = {f"{run.folder}/": "", str(run.folder.parent): REPORTS}
@@ -92,7 +94,7 @@ def placeholders_of(run: Run) -> tuple[tuple[str, str], ...]:
     if inventory.ansible_inventory:
         file = inventory.ansible_inventory
         paths |= dict.fromkeys((str(file), str(file.resolve())), "<Ansible inventory>")
-    own = Procedures(run).leading.placeholders()
+    own = cluster_of(run).procedures.leading.placeholders()
     return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *own, (run.recovery, RECOVERY))
 
 

@@ -22,7 +22,7 @@ from requorum.plugin import passwords
 from requorum.plugin.output.pytest_output import uncaptured
 
 if TYPE_CHECKING:
-    from requorum.engine.run import Run
+    from requorum.engine.base_run import BaseRun
 
 _VARIABLE = "_REQUORUM_SIMULATION"
 """In the child, the path of its journal. The run comes on standard input, because its survey contains secrets."""
@@ -33,7 +33,7 @@ class SimulationError(Exception):
     """The simulation did not reach its end. The message says where it stopped."""
 
 
-def simulate(config: pytest.Config, run: Run) -> list[Record]:
+def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
     """Return the journal of a simulation of this run. Raises SimulationError."""
     simulated = copy.copy(run)
     simulated.mode = "plan"
@@ -89,10 +89,10 @@ def override_options(config: pytest.Config) -> None:
     vars(config.option).update(xmlpath=None, log_file=None, basetemp=None, allure_report_dir=None)
 
 
-def receive(config: pytest.Config) -> Run:
+def receive(config: pytest.Config) -> BaseRun:
     """Return the run that the child is to simulate."""
     with uncaptured(config):
         # Safe to unpickle: our own parent process has just sent it through a private pipe.
-        run: Run = pickle.loads(sys.stdin.buffer.read())
+        run: BaseRun = pickle.loads(sys.stdin.buffer.read())
     run.journal = Journal(Path(os.environ.pop(_VARIABLE)))
     return run

@@ -16,8 +16,8 @@ from functools import partial
 
 import pytest
 
-from requorum.engine.host import Host
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.fixtures import OF_A_HOST, OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
@@ -35,7 +35,7 @@ Call = Callable[[pytest.Function, Callable[[], object]], object]
 class ConcurrentHosts:
     """Calls the items of a parallel step together, and keeps each result until pytest calls that item."""
 
-    def __init__(self, run: Run, place_of: PlaceOf) -> None:
+    def __init__(self, run: BaseRun, place_of: PlaceOf) -> None:
         self._run, self._place_of = run, place_of
         self._results: dict[pytest.Function, Future[object]] = {}
 
@@ -53,7 +53,11 @@ class ConcurrentHosts:
         if not place.parallel or not self._is_enabled(first.config):
             return []
         same = [item for item in items[items.index(first) :] if self._place_of(item).batch == place.batch]
-        group = [item for item in same if isinstance(item, pytest.Function) and _is_plain(item, first)]
+        group = [
+            item
+            for item in same
+            if isinstance(item, pytest.Function) and _is_plain(item, first, cluster_of(self._run).host_type)
+        ]
         return group if len(group) == len(same) > 1 else []
 
     def _is_enabled(self, config: pytest.Config) -> bool:
@@ -80,7 +84,7 @@ class ConcurrentHosts:
         self._results |= results
 
 
-def bind(function: Callable[..., object], kinds: Mapping[str, type], run: Run, host: str) -> Callable[[], object]:
+def bind(function: Callable[..., object], kinds: Mapping[str, type], run: BaseRun, host: str) -> Callable[[], object]:
     """Return a step's function with fixtures for a host. `kinds` has the type of each fixture."""
 
     def fixture(name: str) -> object:
@@ -91,7 +95,7 @@ def bind(function: Callable[..., object], kinds: Mapping[str, type], run: Run, h
     return partial(function, **{name: fixture(name) for name in inspect.signature(function).parameters})
 
 
-def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
+def _is_plain(item: pytest.Function, first: pytest.Function, host_type: type) -> bool:
     """Return whether an item is the first one's shipped step, without marks and with Requorum's own fixtures only."""
     return (
         item.obj is first.obj
@@ -99,5 +103,5 @@ def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
         and not any(item.iter_markers())
         and set(item.fixturenames) <= {"request", "target", *_OF_A_HOST, *OF_THE_RUN}
         and "request" not in inspect.signature(item.obj).parameters
-        and ("host" not in first.funcargs or isinstance(first.funcargs["host"], Host))
+        and ("host" not in first.funcargs or isinstance(first.funcargs["host"], host_type))
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -26,9 +27,10 @@ from requorum.audit.journal.records import (
 from requorum.audit.text import visible
 from requorum.changes.executor import OrphanedError
 from requorum.decisions import Decisions
-from requorum.engine.roles import CONTROL_NODE, Role
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
+from requorum.engine.roles import CONTROL_NODE
 from requorum.plugin import options
+from requorum.plugin.cluster import IMPLEMENTATIONS, ManagedCluster, cluster_of
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import flatten, unique
@@ -40,6 +42,7 @@ from requorum.plugin.site import collection
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
 from requorum.plugin.site.errors import describe_error, locate_error
 from requorum.plugin.site.nodes import PREFIX, is_plain_test, site_of, site_step_id
+from requorum.plugin.state import on_hosts
 from requorum.plugin.steps.assertions import describe_mismatch
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
 from requorum.plugin.steps.step import (
@@ -107,7 +110,7 @@ def _decode_problem(fields: dict[str, Any]) -> Problem:
 class StepRunner:
     """Parametrizes the steps by role and runs each between its two journal records."""
 
-    def __init__(self, config: pytest.Config, run: Run) -> None:
+    def __init__(self, config: pytest.Config, run: BaseRun) -> None:
         self._config = config
         self._collected: list[pytest.Function] = []
         self._is_refused = False
@@ -117,6 +120,10 @@ class StepRunner:
         self.mode: Mode = run.mode
 
     @property
+    def cluster(self) -> ManagedCluster[BaseRun]:
+        return cluster_of(self.run)
+
+    @property
     def _records_plan(self) -> bool:
         """Whether this process records the plan. xdist's controller does not collect, so its first worker does."""
         workerinput = getattr(self._config, "workerinput", None)
@@ -124,15 +131,27 @@ class StepRunner:
 
     # Which steps run on which hosts
 
+    def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
+        """Leave out the steps of the other kinds of deployment."""
+        return True if self._is_of_other_deployment(collection_path) else None
+
+    def _is_of_other_deployment(self, file: Path) -> bool:
+        folder = file.parent.resolve()
+        for root in (options.RUNBOOK, options.CHECKS):
+            if file.suffix == ".py" and folder.is_relative_to(root):
+                name = str(folder.relative_to(root))
+                return (name if name in IMPLEMENTATIONS else "") != self.cluster.steps_folder
+        return False
+
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Give each step the hosts of its role, if the verdict calls for the step."""
         if site_of(metafunc.definition):
-            collection.parametrize(metafunc, self.run)
+            collection.parametrize(metafunc, on_hosts(self.run))
             return
         step = getattr(metafunc.function, ATTRIBUTE, None)
         if not isinstance(step, Step):
             return
-        hosts = selection.targets(self.run, step)
+        hosts = () if self._is_of_other_deployment(metafunc.definition.path) else self.cluster.targets(step)
         if "target" not in metafunc.fixturenames:
             metafunc.fixturenames.append("target")
         metafunc.parametrize("target", hosts or (NOWHERE,), indirect=True)
@@ -169,7 +188,9 @@ class StepRunner:
             hostless = [item for item in self._collected if host_of(item) == NOWHERE]
             with self._journaling_refusals():
                 left_out = self.sites.left_out(self._collected) if self.sites else ()
-                selection.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless], left_out)
+                selection.require_all_steps(
+                    options.RUNBOOK / self.cluster.steps_folder, self._collected, [*session.items, *hostless], left_out
+                )
 
     @contextmanager
     def _journaling_refusals(self) -> Iterator[None]:
@@ -185,8 +206,7 @@ class StepRunner:
     def place_of(self, item: pytest.Item) -> Place:
         step, host = step_of(item), host_of(item)
         order = (CONTROL_NODE, *self.run.inventory.all_names)
-        later = step.on == Role.JOINERS and host not in self.run.added
-        later |= step.survivor_first and host != self.run.current_diagnosis.survivor
+        later = self.cluster.extras.is_later(step, host)
         return Place(step.number, host, order.index(host), step.parallel, step.blocks, later, item.stash.get(ORDER, 0))
 
     # How a step goes

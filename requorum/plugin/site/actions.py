@@ -19,8 +19,8 @@ from types import FrameType
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
 from requorum.changes.executor import OrphanedError
+from requorum.engine.base_run import BaseRun
 from requorum.engine.host import Host
-from requorum.engine.run import Run
 from requorum.plugin.site.errors import is_site_file
 from requorum.remote.redact import redact
 
@@ -34,7 +34,7 @@ _INERT_VALUES = (str, int, float, PurePath, Host)
 class SiteAction:
     """Journals the action that site code is entering. Create it while the `with` statement is on the call stack."""
 
-    def __init__(self, run: Run, step: str, host: str, text: str) -> None:
+    def __init__(self, run: BaseRun, step: str, host: str, text: str) -> None:
         self._run, self._step, self._host = run, step, host
         listing = _list_body(inspect.currentframe(), run.inventory.steps)
         self._shown = redact("\n".join([f"site action: {text}", *(f"  {line}" for line in listing)]))

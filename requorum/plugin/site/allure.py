@@ -15,7 +15,7 @@ from allure_commons.types import AttachmentType
 
 from requorum.audit.journal.file import JournalError
 from requorum.audit.journal.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
-from requorum.engine.run import Run
+from requorum.engine.base_run import BaseRun
 from requorum.plugin.scheduling.runner import host_of, step_id
 from requorum.plugin.site.errors import SITE_ERRORS
 from requorum.plugin.steps.step import StepSkippedError
@@ -25,7 +25,7 @@ from requorum.remote.redact import redact
 class AllureRecorder:
     """A plugin of pytest, to know the running step. It passes Allure's calls during that step to the journal."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: BaseRun) -> None:
         self._run = run
 
     @pytest.hookimpl(wrapper=True)
@@ -42,7 +42,7 @@ class AllureRecorder:
 class _Listener:
     """A plugin of Allure, for one step."""
 
-    def __init__(self, run: Run, step: str, host: str) -> None:
+    def __init__(self, run: BaseRun, step: str, host: str) -> None:
         self._run, self._step, self._host = run, step, host
 
     @allure_commons.hookimpl

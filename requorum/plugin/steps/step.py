@@ -15,18 +15,15 @@ from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.backups.format import sha256_of
 from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
-from requorum.diagnosis.ending import describe_ending
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import LogAdvice
+from requorum.engine.base_run import BaseRun
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE
-from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
-from requorum.facts.state import service_log
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.site.actions import SiteAction
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
-from requorum.plugin.steps import full_disks
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
 from requorum.problems import Problem
@@ -159,7 +156,7 @@ class StepSkippedError(Exception):
 
 @dataclass
 class StepContext:
-    run: Run
+    run: BaseRun
     id: str
     host: str
     destructive: bool = False
@@ -208,20 +205,10 @@ def note(text: str, topic: NoteTopic = "") -> None:
             moment at which the cluster accepts writes again; it is ignored if the cluster had quorum before this run.
     """
     context = current_step()
-    run = context.run
-    if topic == "writable" and any(f.api.is_healthy for f in run.reached.values()) and not _replaces_cluster(run):
-        had_alarm = any(f.api.is_healthy and f.api.status and f.api.status.errors for f in run.reached.values())
-        text, topic = text if had_alarm else "The cluster accepts writes, as it did before this run.", ""
+    if topic == "writable" and (reworded := cluster_of(context.run).extras.reword_writable(text)):
+        text = reworded
+        topic = ""
     context.run.journal.add(Noted(context.id, context.host, text, topic))
-
-
-def _replaces_cluster(run: Run) -> bool:
-    """Return whether the run stops the cluster that was serving, so that its quorum before the run does not count."""
-    found = run.diagnosis
-    if found is None:
-        return False
-    is_given_up = found.verdict is Verdict.LOST and bool(found.other_cluster or found.rejoined)
-    return is_given_up or (found.verdict is Verdict.RESTORE and found.survivor in found.others)
 
 
 def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
@@ -262,33 +249,7 @@ def journal_failure(error: JournalError, context: StepContext) -> Failure:
     effect: Effect = "state unknown" if context.action_began else "nothing changed"
     phase = context.phase or "precondition"
     failure = Failure(phase, effect, CONTROL_NODE_LABEL, "the journal is writable", (str(error),), (JOURNAL_REMEDY,))
-    return _with_full_disks(failure, context.run)
-
-
-def _with_logged_errors(failure: Failure, run: Run) -> Failure:
-    """Add how etcd has ended during this run, or else its last errors, if the failure's advice shows its service log."""
-    facts, errors = run.reached.get(failure.host), list[str]()
-    if facts is not None and any(isinstance(advice, LogAdvice) for advice in failure.next_steps):
-        with suppress(RemoteError, JournalError):  # The failure itself matters more.
-            ended = replace(facts, ending=run.surveyor.ending(facts))
-            if ended.ending and ended.ending.at > facts.machine.clock:
-                return replace(failure, details=(*failure.details, describe_ending(ended)))
-            log = run.remotes[facts.name].run(service_log.ERRORS_COMMAND, seconds=15).stdout
-            running = next(iter(run.surveyor.again(facts, "process").processes), None)
-            errors = [one for one in service_log.parse_errors(log, running) if one not in failure.found]
-    quoted = "\n  ".join(
-        ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
-    )
-    return replace(failure, details=(*failure.details, quoted)) if errors else failure
-
-
-def _with_full_disks(failure: Failure, run: Run) -> Failure:
-    """Add any full disks to a failure. Freeing space becomes the first thing to do."""
-    if {"data-no-space", "backup-no-space"} & set(failure.codes):  # These say more precisely what is missing.
-        return failure
-    full = full_disks.find(run, failure.host, failure.found)
-    details, next_steps = unique([*failure.details, full.found]), unique([full.advice, *failure.next_steps])
-    return replace(failure, details=details, next_steps=next_steps)
+    return cluster_of(context.run).extras.explain(failure, with_log=False)
 
 
 def _remedies(problems: Collection[Problem]) -> tuple[str, ...]:
@@ -340,7 +301,7 @@ class _Phase:
             return
         run, failure = current_step().run, self._failure(error, effect)
         if run.mode != "plan" and not isinstance(error, JournalError):
-            failure = _with_full_disks(_with_logged_errors(failure, run), run)
+            failure = cluster_of(run).extras.explain(failure, with_log=True)
         failure = self._roll_back(failure)
         with suppress(JournalError):  # the failure still reaches the terminal
             self._end("failed", failure)

@@ -14,6 +14,7 @@ from typing import TypeVar
 from requorum.audit.journal.records import WaitBegan
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.engine.joins.join import read_catch_up
+from requorum.plugin.state import on_hosts
 from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch
 from requorum.plugin.steps.step import current_step
 from requorum.problems import Problem
@@ -55,7 +56,9 @@ def wait_until_healthy(etcd: EtcdMember, timeout: float = 60) -> None:
         with postcondition("etcd is healthy"):
             wait_until_healthy(host.etcd)
     """
-    _require_result(True, *poll(etcd.is_healthy, True, timeout, partial(read_catch_up, current_step().run, etcd)))
+    _require_result(
+        True, *poll(etcd.is_healthy, True, timeout, partial(read_catch_up, on_hosts(current_step().run), etcd))
+    )
 
 
 def wait_for_members(cluster: Cluster, find_unready: Callable[[], list[str]], timeout: float = 60) -> None:
@@ -64,7 +67,7 @@ def wait_for_members(cluster: Cluster, find_unready: Callable[[], list[str]], ti
     Example:
         wait_for_members(cluster, lambda: unhealthy_peers(cluster, host.etcd))
     """
-    run, unready = current_step().run, list[str]()
+    run, unready = on_hosts(current_step().run), list[str]()
 
     def read() -> list[str]:
         unready[:] = find_unready()

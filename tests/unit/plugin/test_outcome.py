@@ -324,7 +324,9 @@ def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
 ) -> None:
     surveys = iter([Diagnosis(Verdict.RESTARTABLE, (), settling=True), Diagnosis(Verdict.UNFINISHED, (), down=True),
                   Diagnosis(Verdict.HEALTHY, ())])  # fmt: skip
-    monkeypatch.setattr(controller, "Cluster", lambda run: SimpleNamespace(diagnose_again=lambda: next(surveys)))
+    monkeypatch.setattr(
+        "requorum.plugin.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=lambda: next(surveys))
+    )
     leader = controller.Controller.__new__(controller.Controller)
     leader.run, leader._write = run(tmp_path, Verdict.LOST), lambda text, tone="": None
     leader._status = None
@@ -339,7 +341,7 @@ def test_ctrl_c_during_the_final_survey_interrupts_the_run(tmp_path: Path, monke
     def pressed() -> Diagnosis:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(controller, "Cluster", lambda run: SimpleNamespace(diagnose_again=pressed))
+    monkeypatch.setattr("requorum.plugin.hosts.cluster.Cluster", lambda run: SimpleNamespace(diagnose_again=pressed))
     monkeypatch.setattr(controller.signals, "ignore", lambda: None)
     leader = controller.Controller.__new__(controller.Controller)
     leader.run, leader._write = run(tmp_path, Verdict.LOST), lambda text, tone="": None

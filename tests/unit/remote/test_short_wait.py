@@ -22,7 +22,8 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Ended, HostAwaited
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.engine import waits
-from requorum.engine.run import NAME_FORMAT, Run
+from requorum.engine.base_run import NAME_FORMAT
+from requorum.engine.run import Run
 from requorum.inventory import Etcd, EtcdHost, Inventory
 from requorum.remote import UnreachableError
 from requorum.remote.dialler import Dialler

@@ -30,7 +30,7 @@ from requorum.engine.backups.fetch import (
     temporary_space_notes,
 )
 from requorum.operations.backup import Copy
-from requorum.plugin.controller import finish_fetching
+from requorum.plugin.hosts.fetching import finish_fetching
 from tests.unit.builders import healthy, name
 from tests.unit.local_shell import LocalShell
 from tests.unit.remote.loopback_sshd import becomes_true

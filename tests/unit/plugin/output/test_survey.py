@@ -12,7 +12,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.engine.survey.surveyor import PendingRead
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.plugin.output.survey import describe_wait, members_table
+from requorum.plugin.hosts.survey import describe_wait, members_table
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (
     data,

@@ -1,0 +1,229 @@
+"""What every run has, however etcd is deployed: its identity, its directory, its journal and its diagnosis."""
+
+from __future__ import annotations
+
+import os
+import platform
+import secrets
+import socket
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import datetime, timezone
+from importlib.metadata import version
+from pathlib import Path
+from typing import IO, Any, TypeVar
+
+from requorum import __version__
+from requorum.audit.journal.file import Journal, utc_now
+from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode
+from requorum.audit.journal.records import Run as RunRecord
+from requorum.changes.executor import Executor
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
+from requorum.etcd.bump import Bump
+from requorum.inventory import Inventory
+from requorum.inventory.ssh_config import current_user
+from requorum.remote import CommandEnded
+from requorum.remote.lock import Owner
+from requorum.remote.step_local import StepLocal
+from requorum.request import Request
+
+T = TypeVar("T")
+SomeRun = TypeVar("SomeRun", bound="BaseRun")
+NAME_FORMAT = "%Y%m%dT%H%M%SZ"
+
+
+class ByType:
+    """Holds at most one value of each type, for procedures and platforms whose types the engine does not know."""
+
+    def __init__(self) -> None:
+        self.by_type: dict[type, Any] = {}
+
+    def get(self, kind: type[T]) -> T | None:
+        return self.by_type.get(kind)
+
+    def put(self, value: T) -> T:
+        self.by_type[type(value)] = value
+        return value
+
+
+@dataclass
+class BaseRun(ABC):
+    """The state that all processes of a run share. The controller builds it and sends a copy to each worker."""
+
+    mode: Mode
+    inventory: Inventory
+    folder: Path
+    """The directory for this run's journal, reports and fetched backups."""
+    name: str
+    operator: str
+    controller: int
+    """The process ID of the controller."""
+    argv: tuple[str, ...]
+    _: KW_ONLY
+    diagnosis: Diagnosis | None = None
+    """What the procedures have made of the survey."""
+    recovery: str = ""
+    """The name of the run that began the recovery: this one, unless it resumes another."""
+    token: str = field(default_factory=lambda: secrets.token_hex(6))
+    """Identifies this run in host locks."""
+    since: str = field(default_factory=lambda: f"{utc_now()[:19]}Z")
+    local_state: ByType = field(default_factory=ByType)
+    """What the platforms and the plugin have read on the control node."""
+    assumed: Diagnosis | None = None
+    """The outage that the current step assumes in place of `diagnosis`. See `checks_readiness`."""
+    approved_plan: str = ""
+    """The SHA-256 of the file given with `--plan-file`."""
+    approved_survivor: str = ""
+    """That plan's survivor."""
+    approved_steps: frozenset[str] = frozenset()
+    """The IDs of the steps that make a change in that plan."""
+    approved_changes: frozenset[str] = frozenset()
+    """The lines that describe those changes."""
+    request: Request = field(default_factory=Request)
+    """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
+
+    @classmethod
+    def create(
+        cls: type[SomeRun], mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], **fields: Any
+    ) -> SomeRun:
+        """Create a run with its own directory under `reports`, named after the UTC time. Raises OSError."""
+        parent = reports / inventory.cluster
+        stamp = datetime.now(timezone.utc).strftime(NAME_FORMAT)
+        for name in (stamp, *(f"{stamp}-{n}" for n in range(2, 100))):
+            try:
+                (parent / name).mkdir(parents=True, mode=0o700)
+            except FileExistsError:
+                continue
+            operator = f"{os.environ.get('SUDO_USER') or current_user()}@{socket.gethostname()}"
+            return cls(mode, inventory, parent / name, name, operator, os.getpid(), argv, **fields)
+        raise FileExistsError(f"{parent / stamp} already exists, as do all its numbered variants")
+
+    def _open_journal(self) -> None:
+        """Create the state that each process has for itself."""
+        self._step = StepLocal("")
+        self._running: dict[str, str] = {}
+        self.journal = Journal(self.folder / "journal.jsonl")
+        self.lock: IO[str] | None = None
+        self.surveyed_at = time.monotonic()
+
+    @abstractmethod
+    def hosts(self, role: str) -> tuple[str, ...]:
+        """Return the hosts that have a role, in their order."""
+
+    @abstractmethod
+    def executor(self, step: str) -> Executor:
+        """Return the executor for a step's action."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Close the connections and release the locks."""
+
+    @property
+    def checks_readiness(self) -> bool:
+        """The steps are evaluated for assumed outages."""
+        return False
+
+    @property
+    def bump(self) -> Bump | None:
+        """Whether the revision is bumped; None unless the recovery restores a snapshot or forces a member."""
+        return self.current_diagnosis.bump
+
+    @property
+    def step(self) -> str:
+        """The step that the caller is part of; empty outside a step. Commands are journaled under it."""
+        return self._step.get()
+
+    def step_on(self, host: str) -> str:
+        """Return the step of a command on a host. A thread that a concurrent step has started counts for that host's."""
+        running = self._running.copy()
+        return self.step or running.get(host) or next(iter(running.values()), "")
+
+    @contextmanager
+    def running(self, step: str, host: str) -> Iterator[None]:
+        """Within the block, the caller runs this step on this host."""
+        self._step.set(step)
+        self._running[host] = step
+        try:
+            yield
+        finally:
+            del self._running[host]
+            self._step.set("")
+
+    @property
+    def current_diagnosis(self) -> Diagnosis:
+        """The diagnosis, or the assumed outage if there is one. Raises RuntimeError before the survey."""
+        if self.diagnosis is None:
+            raise RuntimeError("the cluster has not been surveyed yet")
+        return self.assumed or self.diagnosis
+
+    def defer_if_assumed(self, reason: str = NEEDS_LOST_QUORUM) -> None:
+        """Raise DeferredError if the outage is only assumed. Call this before a read that needs a real one."""
+        if self.assumed is not None:
+            raise DeferredError(reason)
+
+    @property
+    def changes(self) -> bool:
+        """This run may change hosts once the operator has confirmed."""
+        return self.mode in ("recovery", "abort")
+
+    @property
+    def acts(self) -> bool:
+        """There is something to do, and nothing prevents it."""
+        return (self.current_diagnosis.rollback or self.current_diagnosis).acts
+
+    @property
+    def backup_folder(self) -> Path:
+        """The directory on the control node for fetched backups."""
+        return self.folder / "backup"
+
+    def keep(self, name: str, content: bytes) -> str:
+        """Write a file to the run's directory and return its name, or "" if it cannot be written.
+
+        The journal has the content or its hash, and decides whether a run can go on with a full disk.
+        """
+        try:
+            (self.folder / name).write_bytes(content)
+        except OSError:
+            with suppress(OSError):
+                (self.folder / name).unlink()
+            return ""
+        return name
+
+    def begin(self) -> None:
+        """Copy the inventory and write the first record of the journal."""
+        packages = ("pytest", "pytest-testinfra", "pytest-xdist", "paramiko", "allure-pytest")
+        versions = (f"requorum {__version__}", f"python {platform.python_version()}")
+        self.journal.add(
+            RunRecord(
+                run=self.name,
+                recovery=self.name,
+                cluster=self.inventory.cluster,
+                mode=self.mode,
+                operator=self.operator,
+                machine=socket.gethostname(),
+                argv=self.argv,
+                versions=versions + tuple(f"{name} {version(name)}" for name in packages),
+                inventory=str(self.inventory.path),
+                inventory_sha256=self.inventory.sha256,
+                reason=self.request.reason,
+                inventory_copy=self.keep(INVENTORY_COPY, self.inventory.source) if self.inventory.source else "",
+            )
+        )
+
+    def has_controller(self) -> bool:
+        return self.controller in (os.getpid(), os.getppid())
+
+    @property
+    def owner(self) -> Owner:
+        """How this run appears in the hosts' locks."""
+        return Owner(self.token, self.name, self.operator, self.since)
+
+    def _record_command(self, ended: CommandEnded) -> None:
+        step = self.step_on(ended.host)
+        self.journal.add(
+            CommandRan(step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
+        )

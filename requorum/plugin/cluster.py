@@ -1,0 +1,188 @@
+"""The interface through which the plugin reaches the cluster of a run: on hosts, or in a StatefulSet."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import TYPE_CHECKING, Any, ClassVar, Generic
+
+import pytest
+
+from requorum.audit.journal.records import Mode
+from requorum.audit.plan_file import Basis
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.base_run import BaseRun
+from requorum.inventory import Inventory
+from requorum.plugin.output.screen import Write
+from requorum.plugin.steps.failure import Failure
+from requorum.procedures.description import Descriptions, Item, SomeRun_co
+from requorum.request import Request
+
+if TYPE_CHECKING:
+    from requorum.engine.survey.cluster_status import ClusterStatus
+    from requorum.plugin.site.collection import SiteCollection
+    from requorum.plugin.steps.step import Step
+
+IMPLEMENTATIONS = {
+    "hosts": "requorum.plugin.hosts.cluster:HostCluster",
+    "statefulset": "requorum.statefulset.cluster:StatefulSetCluster",
+}
+"""By the kind of the inventory. A run imports only its own."""
+
+
+@dataclass(frozen=True)
+class Console:
+    """How the controller talks to the operator."""
+
+    config: pytest.Config
+    write: Write
+    status: Callable[[str], None] | None = None
+    """Shows a line until the next call replaces it."""
+
+
+class ManagedCluster(ABC, Generic[SomeRun_co]):
+    """A view of a run. It has no state of its own."""
+
+    steps_folder: ClassVar[str]
+    """Where its steps are, relative to runbook/ and to checks/."""
+    host_type: ClassVar[type[Any]]
+    """The class of the `host` fixture, which is made from the run and a name."""
+
+    def __init__(self, run: SomeRun_co) -> None:
+        self.run = run
+
+    @classmethod
+    @abstractmethod
+    def create_run(cls, mode: Mode, request: Request, inventory: Inventory, reports: Path) -> SomeRun_co:
+        """Return a new run. Raises OSError, and UsageError for an option that does not apply."""
+
+    # Survey and lock
+
+    @abstractmethod
+    def examine(self, console: Console, *, may_change: bool) -> None:
+        """Survey the cluster, store the diagnosis on the run, and journal both. Raises RemoteError."""
+
+    @abstractmethod
+    def examine_again(self, *, is_stale: bool) -> None:
+        """After the confirmation, repeat the survey if it is stale or another run may have acted. Raises RemoteError."""
+
+    @abstractmethod
+    def diagnose_at_end(self) -> Diagnosis:
+        """Return the diagnosis of a new survey, without storing it. Raises RemoteError."""
+
+    @abstractmethod
+    def lock_holders(self) -> dict[str, list[str]]:
+        """Return what other runs have locked, by a description of the run."""
+
+    @abstractmethod
+    def require_unlocked(self, console: Console) -> None:
+        """Raise LockedError if another run is in progress, unless `--break-lock` names it."""
+
+    @abstractmethod
+    def lock(self) -> None:
+        """Lock the cluster until the run is closed. Raises LockedError and RemoteError."""
+
+    # What the survey has found
+
+    @property
+    @abstractmethod
+    def procedures(self) -> Descriptions:
+        """What the run does, in words."""
+
+    @abstractmethod
+    def targets(self, step: Step) -> Sequence[object]:
+        """Return the names of the hosts on which a step runs, as pytest's parameters."""
+
+    @abstractmethod
+    def members_table(self) -> str:
+        """Return a table with one row for each member."""
+
+    @abstractmethod
+    def versions(self) -> dict[str, list[str]]:
+        """Return the members that have each version of etcd."""
+
+    @abstractmethod
+    def status(self) -> ClusterStatus:
+        """Return the figures for `check --json` and for metrics."""
+
+    @abstractmethod
+    def plan_basis(self, sites: SiteCollection | None) -> Basis:
+        """Return what a plan depends on. Raises RemoteError."""
+
+    @abstractmethod
+    def plan_in_force(self) -> str:
+        """Return the hash of the plan under which the unfinished recovery runs; empty if there is none."""
+
+    @abstractmethod
+    def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
+        """Return what the members that are missing at the end are waiting for."""
+
+    @property
+    def extras(self) -> Extras:
+        """What only some deployments add to a run."""
+        return Extras()
+
+
+class Extras:
+    """The points at which a deployment may add to a run. By default, it adds nothing."""
+
+    def run_early_steps(self, config: pytest.Config) -> bool:
+        """Run any steps that precede the confirmation, and return whether they have passed."""
+        return True
+
+    def begin_steps(self) -> None:
+        """Start any work that the controller does beside the steps."""
+
+    def end_steps(self, write: Write) -> None:
+        """Finish that work."""
+
+    def begin_worker(self) -> None:
+        """Prepare a worker of a run that changes the cluster."""
+
+    def record_end(self, *, has_succeeded: bool) -> None:
+        """Journal what later runs should know."""
+
+    def is_later(self, step: Step, host: str) -> bool:
+        """Return whether a host has to wait for the step's other hosts."""
+        return False
+
+    def is_finishing(self, plan: str) -> bool:
+        """Return whether the recovery under this plan has removed its marker, but has not ended."""
+        return False
+
+    def reword_writable(self, text: str) -> str:
+        """Return what to note in place of the end of an outage, if the cluster has had quorum all along."""
+        return ""
+
+    def explain(self, failure: Failure, *, with_log: bool) -> Failure:
+        """Return a failure with any causes that can be found for it."""
+        return failure
+
+    def describe_wait(self, began: float, now: float) -> list[str]:
+        """Return what a survey is waiting for. The times are monotonic."""
+        return [f"for the survey to finish ({now - began:.0f} s so far)"]
+
+    def describe_client_changes(self) -> Sequence[Item]:
+        """Return what the run changes for clients of etcd."""
+        return ()
+
+    def describe_unevaluated(self) -> str:
+        """Return a line that names the hosts whose preconditions could not be evaluated."""
+        return ""
+
+    def describe_dangers(self, final: Diagnosis) -> list[str]:
+        """Return what makes the run a failure even though its steps have passed."""
+        return []
+
+
+def implementation_for(inventory: Inventory) -> type[ManagedCluster[BaseRun]]:
+    implementation: type[ManagedCluster[BaseRun]] = resolve_name(IMPLEMENTATIONS[inventory.kind])
+    return implementation
+
+
+def cluster_of(run: BaseRun) -> ManagedCluster[BaseRun]:
+    """Return the cluster of a run."""
+    return implementation_for(run.inventory)(run)

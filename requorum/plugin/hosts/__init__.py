@@ -1,0 +1,1 @@
+"""The part of the plugin that is only for etcd on hosts."""

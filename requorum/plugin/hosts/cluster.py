@@ -1,0 +1,204 @@
+"""The cluster of a run whose inventory lists hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from requorum import invocation
+from requorum.audit.journal.records import Mode
+from requorum.audit.plan_file import Basis
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine import locks, waits
+from requorum.engine.backups.fetch import BackgroundFetch
+from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.host import Host
+from requorum.engine.roles import Role
+from requorum.engine.run import Run, new_run
+from requorum.inventory import Inventory
+from requorum.platforms.registry import platforms_for
+from requorum.plugin import early_changes
+from requorum.plugin.cluster import Console, Extras, ManagedCluster
+from requorum.plugin.hosts import outcome, steps, survey
+from requorum.plugin.hosts.fetching import finish_fetching
+from requorum.plugin.output.confirm import EarlyResults
+from requorum.plugin.output.layout import labelled
+from requorum.plugin.output.screen import Write
+from requorum.plugin.output.survey import reporting_progress
+from requorum.plugin.plans.basis import basis_of
+from requorum.plugin.scheduling import early, selection
+from requorum.plugin.site.collection import SiteCollection
+from requorum.plugin.steps.failure import Failure
+from requorum.plugin.steps.step import Step
+from requorum.plugin.untested_version import check_version
+from requorum.procedures import inspection
+from requorum.procedures.description import Descriptions, Item
+from requorum.procedures.registry import Procedures
+from requorum.request import Request
+
+if TYPE_CHECKING:
+    from requorum.engine.survey.cluster_status import ClusterStatus
+
+
+class HostCluster(ManagedCluster[Run]):
+    steps_folder = ""
+    host_type = Host
+
+    @classmethod
+    def create_run(cls, mode: Mode, request: Request, inventory: Inventory, reports: Path) -> Run:
+        platforms = platforms_for(inventory, is_undelete=bool(request.undelete))
+        return new_run(mode, inventory, reports, invocation.typed(), platforms)
+
+    def examine(self, console: Console, *, may_change: bool) -> None:
+        waits.recall_waits(self.run)
+        with ThreadPoolExecutor(max_workers=1) as pool:  # The survey mostly waits for the hosts.
+            if may_change:
+                pool.submit(early.import_runbook, console.config)  # pytest reports any error when it collects the steps
+            self._examine(console, may_change=may_change)
+
+    def _examine(self, console: Console, *, may_change: bool) -> None:
+        """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""
+        run = self.run
+        with reporting_progress(run, console.write, console.status):
+            inspection.examine(run, may_go_ahead=may_change)
+            if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
+                inspection.examine(run)
+        try:
+            if may_change and not run.request.undelete and early_changes.find_sources(run):
+                self._change_early(console, early_changes.put_data_back)
+            if may_change and early_changes.find_unfenced(run):
+                self._change_early(console, early_changes.fence_hosts)
+        finally:
+            inspection.record_survey(run)
+
+    def _change_early(self, console: Console, change: early_changes.EarlyChange) -> None:
+        locks.refuse_if_locked(self.run, self.run.request.break_lock)
+        check_version(self.run, will_change=True)
+        change(self.run, console.config, console.write)
+        with reporting_progress(self.run, console.write, console.status):
+            inspection.examine(self.run)
+
+    def examine_again(self, *, is_stale: bool) -> None:
+        if is_stale or any(facts.lock.run for facts in self.run.all_reached.values()):
+            self.run.local_state.put(EarlyResults())
+            inspection.examine(self.run, may_go_ahead=True)
+            inspection.record_verdict(self.run)
+
+    def diagnose_at_end(self) -> Diagnosis:
+        return Cluster(self.run).diagnose_again()
+
+    def lock_holders(self) -> dict[str, list[str]]:
+        return locks.holders(self.run)
+
+    def require_unlocked(self, console: Console) -> None:
+        breaking = self.run.request.break_lock
+        locks.refuse_if_locked(self.run, breaking)
+        if breaking and not locks.locked_by(self.run, breaking):
+            unlocked = f"No reachable host is locked, by run {breaking} or any other."
+            console.write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
+
+    def lock(self) -> None:
+        locks.lock_all_hosts(self.run)
+
+    @property
+    def procedures(self) -> Descriptions:
+        procedures = Procedures(self.run)
+        return Descriptions(procedures.all, procedures.active, procedures.leading)
+
+    def targets(self, step: Step) -> Sequence[object]:
+        return selection.targets(self.run, step)
+
+    def members_table(self) -> str:
+        return survey.members_table(self.run)
+
+    def versions(self) -> dict[str, list[str]]:
+        hosts: dict[str, list[str]] = {}
+        for name, facts in self.run.reached.items():
+            serving = facts.api.status.version if facts.api.status else ""
+            for version in dict.fromkeys((facts.machine.etcd_version, serving)):
+                hosts.setdefault(version, []).append(name)
+        return hosts
+
+    def status(self) -> ClusterStatus:
+        from requorum.engine.survey.cluster_status import cluster_status  # A recovery does not need it.
+
+        return cluster_status(self.run.inventory, self.run.reached.values(), self.run.current_diagnosis)
+
+    def plan_basis(self, sites: SiteCollection | None) -> Basis:
+        return basis_of(self.run, sites)
+
+    def plan_in_force(self) -> str:
+        return max((facts.marker.plan for facts in self.run.reached.values() if facts.marker), default="")
+
+    def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
+        return outcome.describe_awaited(self.run, final, missing)
+
+    @property
+    def extras(self) -> Extras:
+        return _HostExtras(self.run)
+
+
+class _HostExtras(Extras):
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def run_early_steps(self, config: pytest.Config) -> bool:
+        return early.run_early_steps(config, self._run)
+
+    def begin_steps(self) -> None:
+        run = self._run
+        if Procedures(run).leading.must_end_serving and run.has_all_locks and run.inventory.backup.fetch:
+            run.resource(BackgroundFetch, BackgroundFetch).start()
+
+    def end_steps(self, write: Write) -> None:
+        if fetching := self._run.resources.by_type.pop(BackgroundFetch, None):
+            finish_fetching(fetching, write)
+
+    def begin_worker(self) -> None:
+        locks.share_host_locks(self._run)
+        for dialler in self._run.diallers.values():
+            dialler.watch()
+
+    def record_end(self, *, has_succeeded: bool) -> None:
+        if has_succeeded or not self._run.has_all_locks:  # A step may have failed because a host came back.
+            waits.record_waits(self._run)
+
+    def is_later(self, step: Step, host: str) -> bool:
+        if step.on == Role.JOINERS and host not in self._run.added:
+            return True
+        return step.survivor_first and host != self._run.current_diagnosis.survivor
+
+    def is_finishing(self, plan: str) -> bool:
+        """Only the marker of the forced start is left then."""
+        diagnosis = self._run.current_diagnosis
+        survivor = self._run.reached.get(diagnosis.survivor)
+        if not (survivor and survivor.api.is_healthy and survivor.forced_by and survivor.forced_by.plan == plan):
+            return False
+        return not (diagnosis.others or diagnosis.joiners or diagnosis.removals or diagnosis.missing)
+
+    def reword_writable(self, text: str) -> str:
+        return steps.reword_writable(self._run, text)
+
+    def explain(self, failure: Failure, *, with_log: bool) -> Failure:
+        if with_log:
+            failure = steps.with_logged_errors(failure, self._run)
+        return steps.with_full_disks(failure, self._run)
+
+    def describe_wait(self, began: float, now: float) -> list[str]:
+        return survey.describe_wait(self._run, began, now)
+
+    def describe_client_changes(self) -> Sequence[Item]:
+        return self._run.planned_client_changes()
+
+    def describe_unevaluated(self) -> str:
+        unreachable = [name for name in self._run.inventory.all_names if name not in self._run.all_reached]
+        if not unreachable:
+            return ""
+        return f"\nUnreachable, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
+
+    def describe_dangers(self, final: Diagnosis) -> list[str]:
+        return outcome.describe_unfenced(self._run, final)

@@ -1,0 +1,59 @@
+"""What the outcome of a run says about the hosts that are not members at its end."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.run import Run
+from requorum.facts.host import UnreachableHost
+from requorum.plugin.outcome import RERUN
+from requorum.plugin.output.layout import sentence
+from requorum.procedures.registry import Procedures
+
+
+def describe_unfenced(run: Run, final: Diagnosis) -> list[str]:
+    """Return a warning about removed members that came back during the recovery, too late to be fenced."""
+    late = [name for name in final.unfenced if name not in run.reached]
+    if not late or not Procedures(run).leading.must_end_serving:
+        return []
+    advice = ["Run the same command again at once. It starts by fencing."] if final.may_continue else final.advice
+    return [f"Back with old data and NOT FENCED: {short_names(late, run)}.", *advice]
+
+
+def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list[str]:
+    """Return what the missing members and the unreachable client-only hosts are waiting for."""
+    if back := [name for name in missing if name in final.joiners]:
+        return [f"{short_names(back, run)} {_is_or_are(back)} back. {RERUN}"]
+    rejoin = run.inventory.etcd.rejoin
+    excluded = [name for name in missing if rejoin is not None and name not in rejoin]
+    explained, reasons = set(excluded), dict[str, list[str]]()
+    for problem in run.current_diagnosis.left_out:
+        explained.add(problem.host)
+        reasons.setdefault(f"{problem.summary}\n{problem.remedy}", []).append(problem.host)
+    lines, away = [f"Left out {short_names(names, run)}: {reason}" for reason, names in reasons.items()], []
+    lines += ["Then run the same command again."] if reasons else []
+    for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
+        host = run.all_hosts.get(name)
+        if isinstance(host, UnreachableHost) and host.alive:
+            who = f"The jump host of {short_names([name], run)}" if host.jump else short_names([name], run)
+            lines.append(f"{who} responds, but the host could not be inspected: {sentence(host.reason)}")
+            lines += [sentence(host.advice), "Then run the same command again."]
+        else:
+            away.append(name)
+    if away:
+        lines.append(f"Run the same command when {short_names(away, run)} {_is_or_are(away)} back.")
+    if excluded:
+        lines.append(f"`rejoin` in the inventory excludes {short_names(excluded, run)}.")
+    return lines
+
+
+def _is_or_are(names: Sequence[str]) -> str:
+    return "is" if len(names) == 1 else "are"
+
+
+def short_names(names: Sequence[str], run: Run) -> str:
+    """Return a list of hosts, without their domains if the short names are unique."""
+    short = [host.partition(".")[0] for host in run.inventory.all_names]
+    is_unique = len(set(short)) == len(short)
+    return ", ".join(name.partition(".")[0] if is_unique and not name[0].isdigit() else name for name in names)

@@ -1,0 +1,61 @@
+"""What the hosts add to the notes and failures of steps."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+
+from requorum.audit.journal.file import JournalError
+from requorum.diagnosis.ending import describe_ending
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.wording import LogAdvice
+from requorum.engine.run import Run
+from requorum.facts.state import service_log
+from requorum.plugin.output.layout import unique
+from requorum.plugin.steps import full_disks
+from requorum.plugin.steps.failure import Failure
+from requorum.remote import RemoteError
+
+
+def reword_writable(run: Run, text: str) -> str:
+    """Return the note on a verified write if the cluster had quorum before this run; otherwise nothing."""
+    serving = [facts.api for facts in run.reached.values() if facts.api.is_healthy]
+    if not serving or _replaces_cluster(run):
+        return ""
+    had_alarm = any(api.status and api.status.errors for api in serving)
+    return text if had_alarm else "The cluster accepts writes, as it did before this run."
+
+
+def _replaces_cluster(run: Run) -> bool:
+    """Return whether the run stops the cluster that was serving, so that its quorum before the run does not count."""
+    found = run.diagnosis
+    if found is None:
+        return False
+    is_given_up = found.verdict is Verdict.LOST and bool(found.other_cluster or found.rejoined)
+    return is_given_up or (found.verdict is Verdict.RESTORE and found.survivor in found.others)
+
+
+def with_logged_errors(failure: Failure, run: Run) -> Failure:
+    """Add how etcd has ended during this run, or else its last errors, if the failure's advice shows its service log."""
+    facts, errors = run.reached.get(failure.host), list[str]()
+    if facts is not None and any(isinstance(advice, LogAdvice) for advice in failure.next_steps):
+        with suppress(RemoteError, JournalError):  # The failure itself matters more.
+            ended = replace(facts, ending=run.surveyor.ending(facts))
+            if ended.ending and ended.ending.at > facts.machine.clock:
+                return replace(failure, details=(*failure.details, describe_ending(ended)))
+            log = run.remotes[facts.name].run(service_log.ERRORS_COMMAND, seconds=15).stdout
+            running = next(iter(run.surveyor.again(facts, "process").processes), None)
+            errors = [one for one in service_log.parse_errors(log, running) if one not in failure.found]
+    quoted = "\n  ".join(
+        ["These are the last errors in etcd's service log. Some may be from before this step:", *errors]
+    )
+    return replace(failure, details=(*failure.details, quoted)) if errors else failure
+
+
+def with_full_disks(failure: Failure, run: Run) -> Failure:
+    """Add any full disks to a failure. Freeing space becomes the first thing to do."""
+    if {"data-no-space", "backup-no-space"} & set(failure.codes):  # These say more precisely what is missing.
+        return failure
+    full = full_disks.find(run, failure.host, failure.found)
+    details, next_steps = unique([*failure.details, full.found]), unique([full.advice, *failure.next_steps])
+    return replace(failure, details=details, next_steps=next_steps)

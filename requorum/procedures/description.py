@@ -1,0 +1,132 @@
+"""What the terminal, the confirmation and the plan ask about a procedure, however etcd is deployed."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Generic, NamedTuple, TypeVar
+
+from requorum.audit.journal.records import Record
+from requorum.audit.report.terms import Terms
+from requorum.diagnosis.rollback import RollbackPlan
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.base_run import BaseRun
+
+Item = tuple[str, str]
+"""A label and its text. An item without a label is a paragraph of its own."""
+SomeRun_co = TypeVar("SomeRun_co", bound=BaseRun, covariant=True)
+
+
+class Description(ABC, Generic[SomeRun_co]):
+    """A view of a run that puts a procedure into words."""
+
+    def __init__(self, run: SomeRun_co) -> None:
+        self.run = run
+
+    # Asked of every procedure. One that is not concerned adds nothing.
+
+    def records(self) -> Iterable[Record]:
+        """Return what the journal needs for the report, besides the verdict."""
+        return ()
+
+    def explain_verdict(self) -> str:
+        """Return what the verdict means, if the usual sentence does not fit."""
+        return ""
+
+    def explain_refusal(self) -> str:
+        """Return why the run was refused, if the usual sentence does not fit."""
+        return ""
+
+    def inputs(self) -> Iterable[Item]:
+        """Return what the terminal shows below the members table."""
+        return ()
+
+    def remarks(self) -> Iterable[str]:
+        """Return additions to the answer of a successful run."""
+        return ()
+
+    # Asked of each procedure that the run carries out
+
+    @abstractmethod
+    def consequences(self) -> Iterable[Item]:
+        """Return what the operator confirms. A later survey that changes it voids the confirmation."""
+
+    @abstractmethod
+    def closing(self, *, has_site_steps: bool) -> Iterable[Item]:
+        """Return the end of the confirmation, which says where the point of no return is."""
+
+    def plan_roles(self) -> Mapping[str, Collection[str]]:
+        """Return the roles that plan.json records, each with its hosts."""
+        return {}
+
+    def results(self) -> Iterable[Item]:
+        """Return what the last block shows once the procedure has succeeded."""
+        return ()
+
+    # Asked of the procedure after which the run is named
+
+    @property
+    @abstractmethod
+    def terms(self) -> Terms:
+        """The words for the procedure and its result."""
+
+    def heading(self) -> str:
+        """Return the first sentence of the confirmation."""
+        verdict = self.run.current_diagnosis.reported_verdict.value
+        return f"This run will recover cluster {self.run.inventory.cluster} (verdict: {verdict})."
+
+    @property
+    def planned(self) -> str:
+        """What the summary of a plan calls the work that is left."""
+        return self.terms.noun
+
+    def listing(self) -> Iterable[Item]:
+        """Return what is shown after the evidence, even if the run is refused, and is kept with the confirmation."""
+        return ()
+
+    def exceptions(self) -> Iterable[Item]:
+        """Return what the confirmation says will be left as it is."""
+        return ()
+
+    @property
+    def survivor(self) -> str:
+        """The host whose data is kept; empty if there is none."""
+        return self.run.diagnosis.survivor if self.run.diagnosis else ""
+
+    @property
+    def snapshot_hash(self) -> str:
+        """The SHA-256 of the snapshot that the cluster starts from; empty if there is none."""
+        return ""
+
+    def placeholders(self) -> Iterable[tuple[str, str]]:
+        """Return the values that differ between runs of one plan, each with what plan.json has in its place."""
+        return ()
+
+    @property
+    def refusal(self) -> Diagnosis | RollbackPlan | None:
+        """The problems that keep the run from acting, and their advice."""
+        found = self.run.diagnosis
+        return None if found is None or found.may_continue else found
+
+    @property
+    def must_end_serving(self) -> bool:
+        """The run changes hosts, and has succeeded only if the cluster serves afterwards."""
+        return self.run.changes and not self.terms.is_rollback
+
+    def selects(self, when: Collection[Verdict]) -> bool:
+        """Return whether a step with this `when` belongs to the run."""
+        return self.run.current_diagnosis.verdict in when
+
+    def ending(self) -> tuple[str, list[str]] | None:
+        """Return the result class and answer once every step has passed; None if the cluster's health decides them."""
+        return None
+
+
+class Descriptions(NamedTuple):
+    """The procedures of one run."""
+
+    all: Sequence[Description[BaseRun]]
+    active: Sequence[Description[BaseRun]]
+    """Those that the run carries out, under one confirmation."""
+    leading: Description[BaseRun]
+    """The one after which the run is named."""
