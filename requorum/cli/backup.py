@@ -7,6 +7,7 @@ import json
 import os
 import sys
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, location_argument, warn
@@ -32,6 +33,10 @@ examples:
   requorum backup -i prod.yaml --to /srv/etcd-backups --keep 14
   requorum backup -i prod.yaml --to s3://backups/etcd --encrypt-to age1...
 """
+_JOBS = {
+    "hosts": "requorum.procedures.backup.procedure:HostJob",
+    "statefulset": "requorum.statefulset.backup:StatefulSetJob",
+}
 _NO_BACKUP = "No backup was made, and none was removed."
 
 
@@ -57,7 +62,7 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    inventory = load_cluster(args, "backup", _NO_BACKUP)
+    inventory = load_cluster(args, "backup", _NO_BACKUP, kinds=_JOBS)
     if inventory is None:
         return USAGE_ERROR
     args.document["cluster"] = inventory.cluster
@@ -83,7 +88,7 @@ def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document)
     try:
         recipients = parse_recipients([*args.encrypt_to, *inventory.backup.encrypt_to])
         with ProgressDisplay(sys.stdout).running():
-            outcome = take_backup(inventory, location, args.keep, recipients)
+            outcome = take_backup(inventory, location, args.keep, recipients, resolve_name(_JOBS[inventory.kind]))
     except IdentityError as error:
         return _give_up(document, USAGE_ERROR, [f"The backup cannot be encrypted: {error}."], [error.advice])
     except LocalDiskFullError as error:
@@ -125,11 +130,12 @@ def _show(outcome: Outcome) -> None:
 
     manifest = outcome.backup.manifest
     configurations = sum(name.endswith("-config.tar.gz") for name in manifest.contents)
+    hosts = configurations + len(manifest.missing)
     contents = [
         f"Revision {manifest.revision} from {manifest.host}",
         plural(manifest.keys, "key"),
         *([plural(manifest.v2_keys or 0, "v2 key")] if manifest.has_v2 else []),
-        f"configuration of {configurations} of {plural(configurations + len(manifest.missing), 'host')}",
+        *([f"configuration of {configurations} of {plural(hosts, 'host')}"] if hosts else []),
         size(sum(file.size for file in manifest.files.values())),
         *([f"encrypted to {plural(len(manifest.recipients), 'recipient')}"] if manifest.is_encrypted else []),
     ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
 from requorum import invocation
@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 FAILED, REFUSED = 1, 6
 
 
-def load_cluster(args: argparse.Namespace, noun: str, unchanged: str) -> Inventory | None:
+def load_cluster(
+    args: argparse.Namespace, noun: str, unchanged: str, kinds: Collection[str] = ("hosts",)
+) -> Inventory | None:
     """Load the inventory and ask for passwords. If that fails, print the error and `unchanged`, and return None."""
     from requorum.inventory import InventoryError, find_misplaced, load
     from requorum.remote import credentials
@@ -40,6 +42,8 @@ def load_cluster(args: argparse.Namespace, noun: str, unchanged: str) -> Invento
     try:
         credentials.collect(ask_pass=args.ask_pass, ask_become_pass=args.ask_become_pass)
         inventory = load(args.inventory[0])
+        if inventory.kind not in kinds:
+            args.parser.error(f"A {noun} with -i needs an inventory of hosts, so omit -i and name a backup instead.")
         if problems := find_misplaced(inventory):
             raise InventoryError(problems)
         collect_passwords([inventory.etcd.auth])

@@ -8,7 +8,9 @@ import sys
 from requorum.cli.parser import USAGE_ERROR, Parser, path_argument
 
 SUMMARY = "write an inventory"
-USAGE = "%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT] |\n                     --local] [options]"
+USAGE = """\
+%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT] |
+                     --local | --statefulset NAMESPACE/NAME] [options]"""
 DETAILS = """\
 Write a commented inventory. Without a source, write a template to edit.
 Logs in to the hosts to detect whether sudo is needed. Changes nothing on them,
@@ -18,9 +20,12 @@ examples:
   requorum init --from-ansible hosts.ini -o prod.yaml
   requorum init --from-host ops@etcd-0.example.com -o prod.yaml
   requorum init --local -o prod.yaml
+  requorum init --statefulset milvus/milvus-etcd -o prod.yaml
   requorum init --from-host '[2001:db8::10]:2222' --identity-file ~/.ssh/etcd
 """
 _FAILED = 1
+_FOR_STATEFULSETS = ("context", "tools_image")
+_FOR_HOSTS = ("unit", "user", "identity_file", "known_hosts", "ask_pass", "ask_become_pass", "no_connect")
 
 
 def add_arguments(parser: Parser) -> None:
@@ -28,9 +33,12 @@ def add_arguments(parser: Parser) -> None:
     source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
     source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
     source.add_argument("--local", action="store_true", help="read it on this machine, which then needs no SSH")
+    source.add_argument("--statefulset", metavar="NAMESPACE/NAME", help="use this StatefulSet, through kubectl")
     add = parser.add_argument
     add("-o", "--output", metavar="FILE", type=path_argument, default="requorum.yaml", help="default: %(default)s")
     add("--cluster", metavar="NAME", help="the cluster's name (default: from the file names)")
+    add("--context", metavar="NAME", help="kubectl's context (default: the current one)")
+    add("--tools-image", metavar="IMAGE", help="a static BusyBox, if etcd's image has no shell")
     add("--group", metavar="NAME", help="the Ansible group of the etcd hosts (default: etcd)")
     add("--unit", metavar="NAME", help="etcd's systemd service, if a host has several")
     add("-u", "--user", metavar="USER", help="the SSH user for all hosts")
@@ -41,10 +49,14 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.init.command import Request, init
+    from requorum.init.command import Request, default_cluster, init
     from requorum.init.errors import InitError, MemberListError
     from requorum.plugin.output.layout import wrap
 
+    for name in _FOR_STATEFULSETS if args.statefulset is None else _FOR_HOSTS:
+        if getattr(args, name):
+            relation = "needs" if args.statefulset is None else "does not apply to"
+            args.parser.error(f"--{name.replace('_', '-')} {relation} --statefulset.")
     if args.group is not None and args.from_ansible is None:
         args.parser.error("--group needs --from-ansible.")
     if args.no_connect and args.from_host is not None:
@@ -53,7 +65,13 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error("--local has to inspect this machine. Leave out --no-connect.")
     request = Request(**{name: getattr(args, name) for name in Request.__dataclass_fields__})
     try:
-        init(request, lambda text: print(text, flush=True))
+        if args.statefulset is None:
+            init(request, lambda text: print(text, flush=True))
+        else:
+            from requorum.statefulset.init import init_statefulset
+
+            cluster = default_cluster(request) if args.cluster is None else args.cluster
+            print(init_statefulset(args.statefulset, args.context, args.tools_image or "", cluster, args.output))
     except InitError as error:
         sys.stderr.write(wrap(f"{error}\nNo file was written.", "ERROR: ") + "\n")
         return _FAILED if isinstance(error, MemberListError) else USAGE_ERROR

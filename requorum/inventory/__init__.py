@@ -11,6 +11,8 @@ import hashlib
 from dataclasses import replace
 from pathlib import Path
 
+import yaml
+
 from requorum.inventory.document import compose, read
 from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.model import (
@@ -57,4 +59,10 @@ def load(path: Path, data: bytes | None = None) -> Inventory:
     file is missing or not YAML, or with the problems of all invalid fields. `data` stands for the content of the file.
     """
     data = read(path) if data is None else data
-    return replace(read_inventory(path, hashlib.sha256(data).hexdigest(), compose(path, data)), source=data)
+    root = compose(path, data)
+    sha256 = hashlib.sha256(data).hexdigest()
+    if isinstance(root, yaml.MappingNode) and any(str(key.value).lower() == "statefulset" for key, _ in root.value):
+        from requorum.inventory.statefulset import read_statefulset_inventory
+
+        return replace(read_statefulset_inventory(path, sha256, root), source=data)
+    return replace(read_inventory(path, sha256, root), source=data)

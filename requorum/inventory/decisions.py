@@ -25,6 +25,8 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
     `members` are the names of members that `--lost` may have too. Before the survey they are unknown, so any name passes
     that is not a host's address or short name.
     """
+    if not inventory.host_names:  # Only the survey finds them.
+        return typed
     known, faults = {name.lower(): name for name in inventory.host_names}, list[str]()
 
     def resolve(flag: str, names: Iterable[str]) -> tuple[str, ...]:
@@ -97,7 +99,8 @@ def _contradictions(inventory: Inventory, found: Decisions) -> Iterator[str]:
     for flag, names in (("--lost", found.lost), ("--replace", found.replace)):
         if found.survivor in names:
             yield f"--survivor and {flag} both name {found.survivor}. The survivor keeps its data, so omit one of them."
-    if all(host.lost or host.replace for host in with_decisions(inventory, found).etcd.hosts):
+    given_up = {host.name for host in with_decisions(inventory, found).etcd.hosts if host.lost}
+    if given_up.union(found.lost, found.replace).issuperset(inventory.host_names):
         yield (
             "Every host would be declared lost or replaced, so no data would be kept. Leave out a host that has data. "
             "If none has, use `--restore SNAPSHOT`."

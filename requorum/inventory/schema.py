@@ -73,13 +73,13 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     fields = top.fields(TOP_FIELDS) or {}
     base_dir = path.absolute().parent
     login = read_login(fields.get("ssh"), base_dir, Ssh())
-    cluster = _cluster(_required(top, fields, "cluster", "name it: `cluster: prod`"))
-    etcd = _etcd(_required(top, fields, "etcd", "write `etcd:` with the members' hosts below it"), login, base_dir)
+    cluster = read_cluster_name(required_field(top, fields, "cluster", "name it: `cluster: prod`"))
+    etcd = _etcd(required_field(top, fields, "etcd", "write `etcd:` with the members' hosts below it"), login, base_dir)
     masters = _masters(fields.get("masters"), etcd, login, base_dir)
     nodes = _nodes(fields.get("nodes"), etcd, masters, login, base_dir)
     ansible = _ansible(fields.get("ansible_inventory"), base_dir)
-    backup = _backup(fields.get("backup"), base_dir)
-    confirm = _boolean(fields, "confirm", default=True)
+    backup = read_backup_section(fields.get("backup"), base_dir)
+    confirm = boolean_field(fields, "confirm", default=True)
     steps = read_steps(fields.get("steps"), base_dir)
     error = problems.error()
     if error is not None:
@@ -89,7 +89,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     return Inventory(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps)
 
 
-def _required(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
+def required_field(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
     found = fields.get(name)
     if found is None and (parent.is_mapping or parent.is_empty):
         field = f"{parent.field}.{name}" if parent.field else name
@@ -97,12 +97,12 @@ def _required(parent: Value, fields: dict[str, Value], name: str, fix: str) -> V
     return found
 
 
-def _boolean(fields: dict[str, Value], name: str, *, default: bool) -> bool:
+def boolean_field(fields: dict[str, Value], name: str, *, default: bool) -> bool:
     given = fields[name].boolean() if name in fields else None
     return default if given is None else given
 
 
-def _cluster(value: Value | None) -> str | None:
+def read_cluster_name(value: Value | None) -> str | None:
     if value and (value.is_null or (value.is_scalar and not value.word)):
         value.reject("the cluster's name", "name it: `cluster: prod`")
         return None
@@ -120,7 +120,7 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
     if value is None or fields is None:
         return None
     runtime = _keyword(fields, "runtime", _RUNTIMES, "write auto to detect how etcd runs")
-    listed = _required(value, fields, "hosts", HOSTS_FIX)
+    listed = required_field(value, fields, "hosts", HOSTS_FIX)
     if listed is not None and listed.is_empty:
         listed.reject("at least one host", HOSTS_FIX, "no host")
     declared = _hosts(listed, HOST_FIELDS, login, base_dir)
@@ -135,7 +135,7 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
             f"remove {quoted(survivor)} from the list: the survivor never leaves the cluster",
             f"the survivor {quoted(survivor)}",
         )
-    accept_loss = _boolean(fields, "accept_loss", default=False)
+    accept_loss = boolean_field(fields, "accept_loss", default=False)
     unit, bin_dir = _read_unit(fields.get("unit")), _read_bin_dir(fields.get("bin_dir"))
     hosts = tuple(
         EtcdHost(
@@ -152,11 +152,11 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
         for d in declared
     )
     auth = read_auth(fields.get("auth"), base_dir)
-    keep_tail, bump = _boolean(fields, "keep_tail", default=True), _bump_revision(fields.get("bump_revision"))
+    keep_tail, bump = boolean_field(fields, "keep_tail", default=True), read_bump_revision(fields.get("bump_revision"))
     return Etcd(runtime, hosts, survivor, rejoin, accept_loss, keep_tail, auth=auth, bump_revision=bump)
 
 
-def _bump_revision(value: Value | None) -> bool | None:
+def read_bump_revision(value: Value | None) -> bool | None:
     if value is None or value.word == "auto":
         return None
     if value.is_boolean:
@@ -194,7 +194,7 @@ def _host(entry: HostEntry, login: Ssh, base_dir: Path) -> _Declared:
     fix = "write make to replace unusable certificates, or leave the field out"
     policy = _keyword(fields, "certificates", _CERTIFICATE_POLICIES, fix)
     given = frozenset(key for key, value in fields.items() if not value.is_empty and not value.is_merged)
-    lost, value = _boolean(fields, "lost", default=False), entry.value
+    lost, value = boolean_field(fields, "lost", default=False), entry.value
     unit, bin_dir = _read_unit(fields.get("unit")), _read_bin_dir(fields.get("bin_dir"))
     fix = "write local for the host that Requorum runs on, or leave the field out"
     is_local = _keyword(fields, "connection", ("ssh", "local"), fix) == "local"
@@ -395,8 +395,8 @@ def _recipients(value: Value) -> tuple[str, ...]:
     return tuple(keys)
 
 
-def _backup(value: Value | None, base_dir: Path) -> Backup:
-    fields = value.fields(BACKUP_FIELDS) if value else None
+def read_backup_section(value: Value | None, base_dir: Path, known: tuple[str, ...] = BACKUP_FIELDS) -> Backup:
+    fields = value.fields(known) if value else None
     if fields is None:
         return Backup()
     fetch = _fetch(fields["fetch"]) if "fetch" in fields else Backup().fetch

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import PurePath
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from testinfra.backend.base import BaseBackend, CommandResult
 from testinfra.host import Host
@@ -44,6 +44,15 @@ _PRINTS_STATE = re.compile(rf"{_STATE}(?: && {_STATE})*(?: \| cut -d ' ' -f 1)?"
 _taker: StepLocal[CommandTaker | None] = StepLocal(None)
 
 
+class Runner(Protocol):
+    """Runs shell commands in one place: on a host, on the control node or in a pod."""
+
+    @property
+    def name(self) -> str: ...
+
+    def run(self, script: str, *, seconds: float, change: bool = False) -> Result: ...
+
+
 @contextmanager
 def commands_go_to(taker: CommandTaker | None) -> Iterator[None]:
     """Within the block, hand the commands of every testinfra host of this step to `taker`. With None they are reads.
@@ -60,7 +69,7 @@ def commands_go_to(taker: CommandTaker | None) -> Iterator[None]:
         _taker.set(previous)
 
 
-def run_for_step(runner: Remote | LocalRunner, command: str, seconds: float, *, change: bool) -> Result:
+def run_for_step(runner: Runner, command: str, seconds: float, *, change: bool) -> Result:
     """Run a command that a step gave to `host`. Its output is recorded only if it is declared, or known to be harmless."""
     return runner.run(_declare_if_known(command), seconds=seconds, change=change)
 
@@ -72,7 +81,7 @@ def _declare_if_known(command: str) -> str:
 class Backend(BaseBackend):
     NAME = "requorum"
 
-    def __init__(self, remote: Remote | LocalRunner) -> None:
+    def __init__(self, remote: Runner) -> None:
         super().__init__(remote.name)
         self.remote = remote
 
@@ -171,13 +180,13 @@ class TestinfraHost(Host):
         file: Callable[[str | PurePath], File]
         service: Callable[[str], Service]
 
-    def __init__(self, runner: Remote | LocalRunner) -> None:
+    def __init__(self, runner: Runner) -> None:
         super().__init__(Backend(runner))
         self.backend.set_host(self)
         self._known_modules: dict[str, type] = {"system_info": _SystemInfo}
         if isinstance(runner, Remote):
             self._known_modules |= {"file": File, "service": Service}
-        elif platform.system() == "Linux":
+        elif platform.system() == "Linux" or not isinstance(runner, LocalRunner):
             self._known_modules |= {"file": File}
 
     def __getattr__(self, name: str) -> Any:

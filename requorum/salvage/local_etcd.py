@@ -102,15 +102,9 @@ class LocalSandbox(Sandbox):
 
     def _run(self, work: Path, seconds: int) -> str:
         """Run etcd until it has removed itself. Newer versions exit with an error even then."""
-        words = [
-            self.program, "--name", NAME, "--data-dir", str(work),
-            "--listen-client-urls", _CLIENTS, "--advertise-client-urls", _CLIENTS,
-            "--listen-peer-urls", _PEERS[NAME], "--initial-advertise-peer-urls", _PEERS[NAME],
-            "--initial-cluster", f"{NAME}={_PEERS[NAME]}", *FLAGS.split(),
-        ]  # fmt: skip
         with (work / "log").open("w+", errors="replace") as log:
             etcd = subprocess.Popen(
-                words,
+                [self.program, *sandbox_flags(str(work))],
                 cwd=work,
                 env=_environment(),
                 stdin=subprocess.DEVNULL,
@@ -129,8 +123,22 @@ class LocalSandbox(Sandbox):
             if code == -signal.SIGKILL:
                 raise self._failure("etcd was killed, perhaps for lack of memory.")
             log.seek(0)
-            lines = deque(log, maxlen=2000)
-        return "".join([*filter(_FATAL.search, lines)][:5] or [*lines][-3:])
+            return select_errors(list(deque(log, maxlen=2000)))
+
+
+def sandbox_flags(data_dir: str) -> list[str]:
+    """Return the flags of a sandbox whose working directory is its data directory."""
+    return [
+        "--name", NAME, "--data-dir", data_dir,
+        "--listen-client-urls", _CLIENTS, "--advertise-client-urls", _CLIENTS,
+        "--listen-peer-urls", _PEERS[NAME], "--initial-advertise-peer-urls", _PEERS[NAME],
+        "--initial-cluster", f"{NAME}={_PEERS[NAME]}", *FLAGS.split(),
+    ]  # fmt: skip
+
+
+def select_errors(log: list[str]) -> str:
+    """Return the fatal errors among the lines of a sandbox's log, or else its last lines."""
+    return "".join([*filter(_FATAL.search, log)][:5] or log[-3:])
 
 
 def _environment() -> dict[str, str]:

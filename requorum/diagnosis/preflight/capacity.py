@@ -242,13 +242,13 @@ def _configured_flag(facts: HostFacts) -> str:
 def configured_quota(facts: HostFacts) -> int:
     """Return the quota in bytes at etcd's next start. If no file sets it, a flag of the running process counts."""
     running = _QUOTA_FLAG.search(" ".join(word for process in facts.processes for word in process.argv))
-    return _parse_quota(_configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else ""))
+    return parse_quota(_configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else ""))
 
 
 def running_quota(facts: HostFacts) -> int | None:
     """Return the quota that etcd was started with; None if it is stopped, or its process does not show its settings."""
     shown = [one for one in facts.processes if one.setting(QUOTA) or one.data_dir]
-    return _parse_quota(shown[0].setting(QUOTA)) if len(shown) == 1 else None
+    return parse_quota(shown[0].setting(QUOTA)) if len(shown) == 1 else None
 
 
 def is_out_of_space(facts: HostFacts) -> bool:
@@ -267,6 +267,6 @@ def suggest_quota(size: int) -> int:
     return max(_SMALLEST_SUGGESTION, 1 << (size * 3 // 2).bit_length())
 
 
-def _parse_quota(text: str) -> int:
+def parse_quota(text: str) -> int:
     quota = int(text) if re.fullmatch(r"-?\d+", text) else 0
     return _UNLIMITED if quota < 0 else quota or DEFAULT_QUOTA

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path, PurePosixPath
 from shlex import quote
+from typing import Protocol
 
 from requorum.audit.journal.file import Journal
 from requorum.backups import format as backup_dir
@@ -70,8 +71,22 @@ class Outcome:
     pruned: Pruned = field(default_factory=Pruned)
 
 
+class Job(Protocol):
+    """Fills the directory of one backup. It is made from the inventory, the staging area and an ExitStack."""
+
+    warnings: list[str]
+    failures: list[str]
+
+    def run(self, now: datetime, earlier: Sequence[Backup]) -> Manifest:
+        """Survey, save and verify. Return the manifest. Raises NoBackupError."""
+
+
 def take_backup(
-    inventory: Inventory, location: Location, keep: int | None, recipients: tuple[str, ...] = ()
+    inventory: Inventory,
+    location: Location,
+    keep: int | None,
+    recipients: tuple[str, ...] = (),
+    make_job: Callable[..., Job] | None = None,
 ) -> Outcome:
     """Add a verified backup to a store, encrypted if there are `recipients`, and then remove all but the newest `keep`.
 
@@ -82,7 +97,7 @@ def take_backup(
         unread: dict[str, StoreError] = {}
         earlier = store.backups(unread=unread)
         with store.begin() as new, closing(Staging(new, recipients)) as staging, ExitStack() as cleanup:
-            job = _Job(inventory, staging, cleanup)
+            job = (make_job or HostJob)(inventory, staging, cleanup)
             outcome = Outcome(staging.publish(job.run(new.taken_at, earlier)), job.warnings, job.failures)
         revision = outcome.backup.manifest.revision
         is_restored = bool(earlier) and earlier[0].manifest.cluster_id in outcome.backup.manifest.predecessors
@@ -108,8 +123,8 @@ def take_backup(
     return outcome
 
 
-class _Job:
-    """Fills the directory of one backup."""
+class HostJob:
+    """The job for etcd on hosts."""
 
     def __init__(self, inventory: Inventory, staging: Staging, cleanup: ExitStack) -> None:
         self._inventory, self._staging, self._part, self._cleanup = inventory, staging, staging.directory, cleanup

@@ -29,7 +29,7 @@ class Comparison:
 
 def compare(inputs: Sequence[Inspection]) -> Comparison:
     """Compare every pair of inputs. Differing keys are recorded as damage of the inputs that no majority supports."""
-    shared = {frozenset((a, b)): _share_history(inputs[a], inputs[b]) for a, b in combinations(range(len(inputs)), 2)}
+    shared = {frozenset((a, b)): share_history(inputs[a], inputs[b]) for a, b in combinations(range(len(inputs)), 2)}
     groups: list[list[int]] = []
     for number in range(len(inputs)):
         joined = [number]
@@ -68,7 +68,8 @@ def _is_newer(one: Inspection, other: Inspection) -> bool:
     return one.last > other.last if one.last[0] and other.last[0] else one.last[1] > other.last[1]
 
 
-def _share_history(one: Inspection, other: Inspection) -> bool | None:
+def share_history(one: Inspection, other: Inspection) -> bool | None:
+    """Return whether two inputs have the same history; None if they have nothing that could be compared."""
     if one.cluster_id and other.cluster_id and one.cluster_id != other.cluster_id:
         return False
     if verdicts := {a.agrees_with(b) for a, b in product(one.stretches, other.stretches)} - {None}:

@@ -79,9 +79,7 @@ def write_sandbox_log(
     """
     writer, token = _Writer(file), uuid.uuid4().hex
     ids = {name: initial_member_id([url], token) for name, url in peers.items()}
-    writer.add_record(CRC, b"")
-    writer.add_record(METADATA, encode(ids[NAME], initial_cluster_id(ids.values())))
-    writer.add_record(SNAPSHOT, encode(0, 0))
+    writer.begin(ids[NAME], initial_cluster_id(ids.values()))
     for name, url in peers.items():
         member = json.dumps({"id": ids[name], "peerURLs": [url], "name": name}).encode()
         writer.add_entry(CONF_CHANGE, encode(0, KINDS.index("add"), ids[name], member))
@@ -101,11 +99,21 @@ def write_sandbox_log(
     return SandboxLog(file.tell(), token, ids[NAME], count, last_index, frozenset(members))
 
 
+def write_empty_log(file: BinaryIO, member_id: int, cluster_id: int) -> None:
+    """Write the records with which etcd creates the WAL of a member that joins a cluster."""
+    _Writer(file).begin(member_id, cluster_id)
+
+
 @dataclass
 class _Writer:
     file: BinaryIO
     crc: int = 0
     index: int = 0
+
+    def begin(self, member_id: int, cluster_id: int) -> None:
+        self.add_record(CRC, b"")
+        self.add_record(METADATA, encode(member_id, cluster_id))
+        self.add_record(SNAPSHOT, encode(0, 0))
 
     def add_record(self, kind: int, data: bytes) -> None:
         self.crc = crc32c(data, self.crc)

@@ -43,7 +43,7 @@ def states(report: Report) -> list[list[str]]:
 
 
 def test_every_step_with_a_meaning_is_in_the_runbook() -> None:
-    source = "".join(path.read_text() for path in (Path(__file__).parents[4] / "runbook").glob("*.py"))
+    source = "".join(path.read_text() for path in (Path(__file__).parents[4] / "runbook").rglob("*.py"))
     assert set(MEANINGS) <= set(re.findall(r"^def (test_\w+)", source, re.MULTILINE))
 
 

@@ -1,0 +1,46 @@
+"""Is a StatefulSet's cluster healthy, and could it be recovered? These checks create and change nothing."""
+
+from __future__ import annotations
+
+from requorum.statefulset.api import (
+    ALWAYS,
+    On,
+    PodHost,
+    StatefulSet,
+    inspect_newest_backup,
+    note_each,
+    postcondition,
+    require,
+    step,
+)
+
+
+@step(10, "Check that the member serves", on=On.MEMBERS, when=ALWAYS)
+def test_member_serves(host: PodHost, statefulset: StatefulSet) -> None:
+    """A linearizable read shows that the member has quorum. Its pod's readiness does not."""
+    with postcondition("the member serves a linearizable read"):
+        require(statefulset.faults(host.name))
+
+
+@step(11, "Check the data, the member list and the alarms", on=On.CONTROL_NODE, when=ALWAYS)
+def test_cluster_is_whole(statefulset: StatefulSet) -> None:
+    """Emptied pods can bootstrap a second history under the same cluster ID."""
+    with postcondition("the members have the same data, each has a pod, and no alarm or recovery is pending"):
+        require(statefulset.faults())
+
+
+@step(20, "Check that a rebuild would be possible", on=On.CONTROL_NODE, when=ALWAYS)
+def test_recoverable(statefulset: StatefulSet) -> None:
+    """Free space is not checked, because that needs a pod on each volume."""
+    with postcondition("the permissions, the settings and the claims allow a rebuild"):
+        require(statefulset.check_recoverable())
+    note_each(statefulset.advice())
+
+
+@step(50, "Check the age of the newest backup", on=On.CONTROL_NODE, when=ALWAYS)
+def test_newest_backup(statefulset: StatefulSet) -> None:
+    """This fails only if the inventory sets `backup.to` or `backup.max_age`."""
+    with postcondition("the newest backup is intact and recent enough, if the inventory expects backups"):
+        problems, notes = inspect_newest_backup(statefulset.run.inventory)
+        require(problems)
+    note_each(notes)

@@ -1,0 +1,123 @@
+"""The inventory of a cluster that runs in a StatefulSet."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import ClassVar
+
+import yaml
+
+from requorum.inventory import Inventory
+from requorum.inventory.login import read_auth
+from requorum.inventory.model import Etcd
+from requorum.inventory.problem import Problems
+from requorum.inventory.schema import (
+    boolean_field,
+    read_backup_section,
+    read_bump_revision,
+    read_cluster_name,
+    required_field,
+)
+from requorum.inventory.value import Value
+
+TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
+_FIELDS = ("context", "server", "namespace", "name", "tools_image", "settings")
+_OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
+
+
+@dataclass(frozen=True)
+class Target:
+    """The `statefulset:` section."""
+
+    context: str
+    namespace: str
+    name: str
+    server: str = ""
+    """The URL that the context must have. Many kubeconfigs use the same name for their context."""
+    tools_image: str = ""
+    """An image with a static BusyBox, for an etcd image without a shell."""
+    settings: Mapping[str, str] = field(default_factory=dict)
+    """The settings of etcd that the pod template does not show, by the name of their flag."""
+
+    def __str__(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+    @property
+    def kubectl(self) -> list[str]:
+        """The words with which every call of kubectl begins."""
+        return ["kubectl", f"--context={self.context}", f"--namespace={self.namespace}"]
+
+    def command(self, *words: str) -> str:
+        """Return a kubectl command as a line of advice."""
+        return f"  {shlex.join([*self.kubectl, *words])}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StatefulSetInventory(Inventory):
+    kind: ClassVar[str] = "statefulset"
+    target: Target
+    pods: tuple[str, ...] = ()
+    """The members' pods, once the survey has found them."""
+
+    @property
+    def host_names(self) -> tuple[str, ...]:
+        return self.pods
+
+
+def is_object_name(text: str) -> bool:
+    """Return whether Kubernetes accepts this name for a namespace or a StatefulSet."""
+    return bool(_OBJECT_NAME.fullmatch(text))
+
+
+def read_statefulset_inventory(path: Path, sha256: str, root: yaml.Node) -> StatefulSetInventory:
+    """Return the inventory that the document describes. Raises InventoryError with every problem found."""
+    problems = Problems(path)
+    top = Value(root, "", root.start_mark.line + 1, problems)
+    fields = top.fields(TOP_FIELDS) or {}
+    base_dir = path.absolute().parent
+    inventory = StatefulSetInventory(
+        path,
+        sha256,
+        cluster=read_cluster_name(required_field(top, fields, "cluster", "name it: `cluster: prod`")) or "",
+        target=_read_target(fields["statefulset"]),
+        etcd=_read_etcd(fields.get("etcd"), base_dir),
+        backup=read_backup_section(fields.get("backup"), base_dir, ("to", "max_age", "encrypt_to")),
+        confirm=boolean_field(fields, "confirm", default=True),
+    )
+    if error := problems.error():
+        raise error
+    return inventory
+
+
+def _read_target(section: Value) -> Target:
+    fields = section.fields(_FIELDS) or {}
+    for name in ("context", "namespace", "name"):
+        required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
+    settings = {}
+    if listed := fields.pop("settings", None):
+        for flag, value in listed.entries().items():
+            settings[flag.lstrip("-")] = value.text() or ""
+    texts = {name: value.text() or "" for name, value in fields.items()}
+    for name in ("namespace", "name"):
+        if texts.get(name) and not is_object_name(texts[name]):
+            fields[name].reject("the name of a Kubernetes object", "write it as `kubectl get` shows it")
+    return Target(
+        context=texts.get("context", ""),
+        namespace=texts.get("namespace", ""),
+        name=texts.get("name", ""),
+        server=texts.get("server", ""),
+        tools_image=texts.get("tools_image", ""),
+        settings=settings,
+    )
+
+
+def _read_etcd(section: Value | None, base_dir: Path) -> Etcd:
+    if section is None:
+        return Etcd("auto", hosts=())
+    fields = section.fields(("auth", "bump_revision")) or {}
+    auth = read_auth(fields.get("auth"), base_dir)
+    return Etcd("auto", hosts=(), auth=auth, bump_revision=read_bump_revision(fields.get("bump_revision")))

@@ -1,0 +1,1 @@
+"""Reach the StatefulSet, its members and its volumes through kubectl."""

@@ -1,0 +1,166 @@
+"""Ask a member with the etcdctl of its own image. Certificates and passwords are used inside the pod."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from requorum import progress
+from requorum.diagnosis.wording import lines
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.shell import PROBE
+from requorum.facts.state.api import MemberList, Status, denial_in, parse_hash, parse_list, parse_status
+from requorum.inventory import EtcdAuth
+from requorum.procedures.backup.verification import read_saved_snapshot
+from requorum.remote import RemoteError
+from requorum.remote.etcd_login import EtcdLogin
+from requorum.remote.recording import harmless
+from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.shell import PodShell, load_script
+from requorum.statefulset.access.transfer import fetch_directories
+from requorum.statefulset.facts.objects import OWNER_LABEL, Pod
+from requorum.statefulset.facts.settings import Settings
+
+NO_SHELL = '"sh": executable file not found'
+_Answer = TypeVar("_Answer")
+
+
+class EtcdctlError(RemoteError):
+    """etcdctl has failed, or could not be run."""
+
+
+@dataclass(frozen=True)
+class Etcdctl:
+    """The methods raise EtcdctlError."""
+
+    kubectl: Kubectl
+    pod: Pod
+    settings: Settings
+    auth: EtcdAuth | None
+    relay: Callable[[], PodShell] | None = None
+    """Returns a pod from which to log in, if the member's image has no shell to pass the password on."""
+
+    def run(self, *words: str, seconds: int = 5, host: str = "") -> str:
+        """Return the output of a command that is sent to this member, or from its pod to `host`."""
+        has_shell = self._has_password
+        etcdctl = [*self._command(host, seconds, has_shell=has_shell), *words]
+        start = ["exec", self.pod.name, "-c", self.pod.container["name"]]
+        shown = harmless(shlex.join(["kubectl", *start, "--", *etcdctl]))
+        if has_shell:
+            start += ["-i", "--", "sh", "-c", load_script("etcdctl.sh"), "etcdctl"]
+        else:
+            start += ["--"]
+        limit = 2 * seconds + 10
+        result = self.kubectl.attempt([*start, *etcdctl], self._login, seconds=limit, host=self.pod.name, shown=shown)
+        if NO_SHELL in result.stderr and self.relay:
+            return self._run_in(self.relay(), words, seconds, host)
+        if result.exit != 0:
+            raise self._failure(words, denial_in(result.stderr) or last_error(result.stderr))
+        return result.stdout
+
+    def status(self) -> Status:
+        return self._query(parse_status, "endpoint", "status", seconds=2)
+
+    def members(self) -> MemberList:
+        return self._query(parse_list, "member", "list")
+
+    def revision(self) -> int:
+        """Return the revision of a linearizable read, which only a member with quorum serves."""
+        return self._query(lambda output: int(json.loads(output)["header"]["revision"]), "get", PROBE, "--keys-only")
+
+    def hash(self, revision: int, database_size: int) -> int:
+        """Return the hash of the keys up to a revision."""
+        seconds = int(progress.seconds_for(database_size))
+        try:
+            return self._query(parse_hash, "endpoint", "hashkv", f"--rev={revision}", seconds=seconds).value
+        except EtcdctlError as error:
+            if "compacted" not in error.found:
+                raise
+        # Some versions refuse the revision of the last compaction, even if it is the present one.
+        return self._query(parse_hash, "endpoint", "hashkv", seconds=seconds).value
+
+    def fetch_snapshot(self, shell: PodShell, into: Path) -> Snapshot:
+        """Have one of Requorum's pods save a snapshot of this member, and verify its copy. Raises RemoteError."""
+        revision = self.revision()
+        seconds = int(progress.seconds_for(self.status().db_bytes, base=60))
+        directory = f"{shell.work_dir}/{self.pod.name}"
+        words = ["snapshot", "save", f"{directory}/db"]
+        shell.run('mkdir -p "$1"', directory)
+        try:
+            self._run_in(shell, words, seconds)
+        except EtcdctlError as error:
+            error.advice = (
+                f"The snapshot is saved by a pod with the label {OWNER_LABEL}. Check that DNS works, and that no "
+                "NetworkPolicy keeps such a pod from etcd's client port. Then rerun."
+            )
+            raise
+        fetch_directories(shell, {"snapshot": directory}, into, "Fetch the snapshot")
+        try:
+            snapshot = read_saved_snapshot(into / "snapshot/db")
+        except DataError as error:
+            raise self._failure(words, f"Its snapshot is damaged: {error}") from None
+        if snapshot.revision < revision:
+            raise self._failure(words, f"Its snapshot has revision {snapshot.revision}, but it had served {revision}.")
+        return snapshot
+
+    def _run_in(self, shell: PodShell, words: Sequence[str], seconds: int, host: str = "") -> str:
+        etcdctl = self._command(host or self.settings.peer_host or self.pod.address, seconds, has_shell=True)
+        try:
+            return "\n".join(shell.run("etcdctl.sh", *etcdctl, *words, stdin=self._login, seconds=seconds + 60))
+        except RemoteError as error:
+            raise self._failure(words, error.found) from None
+
+    @property
+    def _has_password(self) -> bool:
+        return self.settings.has_root_password or bool(self.auth and self.auth.password_source)
+
+    @property
+    def _login(self) -> bytes:
+        if self.auth and (password := EtcdLogin(self.auth).password):
+            return b"%s:%s\n" % (self.auth.user.encode(), password)
+        return b"\n"
+
+    def _command(self, host: str, seconds: int, *, has_shell: bool) -> list[str]:
+        url = self.settings.client_url(host)
+        flags = {"endpoints": url, "dial-timeout": f"{min(seconds, 5)}s", "command-timeout": f"{seconds}s"}
+        if url.startswith("https:"):
+            flags |= self._tls_flags(is_by_name=bool(host) and host != self.pod.address)
+        # etcdctl refuses a flag whose variable is set. Only a shell can remove that variable.
+        taken = self.settings.variables - {"ETCDCTL_ENDPOINTS"} if has_shell else self.settings.variables
+        words = [posixpath.join(self.settings.bin_dir, "etcdctl")]
+        for flag, value in flags.items():
+            if f"ETCDCTL_{flag.upper().replace('-', '_')}" not in taken:
+                words.append(f"--{flag}={value}")
+        return words
+
+    def _tls_flags(self, *, is_by_name: bool) -> dict[str, str]:
+        """A certificate rarely lists the pod's own addresses, so only a connection by name is verified."""
+        authority = self.settings.get("trusted-ca-file")
+        flags = {"insecure-transport": "false"}
+        if is_by_name and authority:
+            flags["cacert"] = authority
+        else:
+            flags["insecure-skip-tls-verify"] = "true"
+        if self.auth and self.auth.cert:
+            flags |= {"cert": self.auth.cert, "key": self.auth.key}
+        elif authority:
+            flags |= {"cert": self.settings.get("cert-file"), "key": self.settings.get("key-file")}
+        return flags
+
+    def _query(self, parse: Callable[[str], _Answer], *words: str, seconds: int = 5) -> _Answer:
+        try:
+            return parse(self.run(*words, "--write-out=json", seconds=seconds))
+        except (ValueError, KeyError) as error:
+            raise self._failure(words, str(error)) from None
+
+    def _failure(self, words: Sequence[str], found: str) -> EtcdctlError:
+        advice = lines("Read the member's log:", self.kubectl.target.command("logs", self.pod.name))
+        return EtcdctlError(
+            self.pod.name, expected=f"`etcdctl {' '.join(words[:2])}` succeeds", found=found, advice=advice
+        )

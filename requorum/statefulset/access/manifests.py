@@ -1,0 +1,138 @@
+"""Derive pods from the StatefulSet's template. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from copy import deepcopy
+from typing import Literal
+
+from requorum.inventory.statefulset import Target
+from requorum.statefulset.access.shell import TOOLS_DIR, WORK_DIR
+from requorum.statefulset.facts.objects import CONTAINER, OWNER_LABEL, PURPOSE_LABEL, REVISION_LABEL, Workload
+from requorum.statefulset.facts.settings import Json
+
+Purpose = Literal["client", "reader", "maintenance"]
+"""A client mounts no claim, a reader mounts the member's claims read-only, and a maintenance pod may write to them."""
+
+TEMPORARY_SECONDS = 6 * 3600
+"""How long a client or a reader may run. It then ends by itself, even if its run was killed."""
+_KEPT_OF_POD = (
+    "securityContext",
+    "serviceAccountName",
+    "imagePullSecrets",
+    "nodeSelector",
+    "tolerations",
+    "runtimeClassName",
+    "priorityClassName",
+    "schedulerName",
+    "hostUsers",
+    "hostAliases",
+    "dnsPolicy",
+    "dnsConfig",
+)
+_KEPT_OF_CONTAINER = ("image", "imagePullPolicy", "env", "envFrom", "securityContext")
+_IDLE = f'PATH=$PATH:{TOOLS_DIR}; trap "exit 0" TERM; while :; do sleep 3600 & wait; done'
+_INSTALL_TOOLS = (
+    f"busybox mkdir -p {TOOLS_DIR} && busybox cp /proc/$$/exe {TOOLS_DIR}/busybox && "
+    f"{TOOLS_DIR}/busybox --install -s {TOOLS_DIR}"
+)
+_WORK_MOUNT = {"name": CONTAINER, "mountPath": WORK_DIR}
+_NOBODY = 65534
+
+
+def shell_program(target: Target) -> str:
+    return f"{TOOLS_DIR}/sh" if target.tools_image else "sh"
+
+
+def own_pod(workload: Workload, member: str, name: str, purpose: Purpose, node: str = "") -> Json:
+    """Return an idle pod with a member's image, user, environment and mounts.
+
+    It has none of the template's labels, so that no Service sends it traffic and the StatefulSet does not adopt it.
+    """
+    template = workload.pod_spec
+    spec = {key: template[key] for key in _KEPT_OF_POD if key in template}
+    spec |= {"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "automountServiceAccountToken": False}
+    if node:
+        spec["nodeName"] = node
+    elif name == member:  # It may be the first to use a new claim, which then stays where the member belongs.
+        spec["affinity"] = template.get("affinity", {})
+    if purpose != "maintenance":
+        spec["activeDeadlineSeconds"] = TEMPORARY_SECONDS
+
+    volumes = _choose_volumes(workload, member, purpose)
+    spec["volumes"] = [*volumes.values(), {"name": CONTAINER, "emptyDir": {}}]
+    spec["containers"] = [_idle_container(workload, volumes, is_read_only=purpose != "maintenance")]
+    if workload.target.tools_image:
+        spec["initContainers"] = [_tools_container(workload)]
+    labels = {OWNER_LABEL: workload.name, PURPOSE_LABEL: purpose}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels}, "spec": spec}
+
+
+def _choose_volumes(workload: Workload, member: str, purpose: Purpose) -> dict[str, Json]:
+    mounted = {mount["name"] for mount in workload.container.get("volumeMounts", ())}
+    chosen = {}
+    for name, volume in deepcopy(workload.volumes(member)).items():
+        if claim := volume.get("persistentVolumeClaim"):
+            if purpose == "client" or claim["claimName"] not in workload.claim_names(member):
+                continue
+            claim["readOnly"] = purpose == "reader"
+        if name in mounted:
+            chosen[name] = volume
+    return chosen
+
+
+def _idle_container(workload: Workload, volumes: Mapping[str, Json], *, is_read_only: bool) -> Json:
+    etcd = workload.container
+    mounts = [dict(mount) for mount in etcd.get("volumeMounts", ()) if mount["name"] in volumes]
+    for mount in mounts:
+        if is_read_only and "persistentVolumeClaim" in volumes[mount["name"]]:
+            mount["readOnly"] = True
+    container = {key: etcd[key] for key in _KEPT_OF_CONTAINER if key in etcd}
+    return container | {
+        "name": CONTAINER,
+        "command": [shell_program(workload.target), "-c", _IDLE],
+        "volumeMounts": [*mounts, _WORK_MOUNT],
+        "resources": _resources(etcd),
+    }
+
+
+def _tools_container(workload: Workload) -> Json:
+    security = dict(workload.container.get("securityContext", {}))
+    effective = workload.pod_spec.get("securityContext", {}) | security
+    if effective.get("runAsNonRoot") and "runAsUser" not in effective:  # The user of a BusyBox image is root.
+        security["runAsUser"] = _NOBODY
+    return {
+        "name": "tools",
+        "image": workload.target.tools_image,
+        "imagePullPolicy": "IfNotPresent",
+        "command": ["busybox", "sh", "-c", _INSTALL_TOOLS.replace("$", "$$")],  # Kubernetes halves them again.
+        "securityContext": security,
+        "volumeMounts": [_WORK_MOUNT],
+        "resources": _resources(workload.container),
+    }
+
+
+def _resources(etcd: Json) -> Json:
+    """Keep etcd's limits, which a quota may require. Request little, so that the pod fits beside its member."""
+    own = etcd.get("resources", {})
+    if not own:
+        return {}
+    limits = {name: amount for name, amount in own.get("limits", {}).items() if name in ("cpu", "memory")}
+    return {"limits": limits, "requests": {"cpu": "10m", "memory": "16Mi"}}
+
+
+def member_pod(workload: Workload, name: str) -> Json:
+    """Return the pod that the StatefulSet's controller would create for a member, and which it adopts."""
+    pod = deepcopy(workload.spec["template"])
+    pod["metadata"]["name"] = name
+    pod["metadata"]["labels"] |= {
+        REVISION_LABEL: workload.revision,
+        "statefulset.kubernetes.io/pod-name": name,
+        "apps.kubernetes.io/pod-index": name.rpartition("-")[2],
+    }
+    pod["spec"] |= {
+        "hostname": name,
+        "subdomain": workload.spec.get("serviceName", ""),
+        "volumes": list(workload.volumes(name).values()),
+    }
+    return {"apiVersion": "v1", "kind": "Pod", **pod}

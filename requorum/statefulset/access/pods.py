@@ -1,0 +1,120 @@
+"""Create, await and remove Requorum's own pods."""
+
+from __future__ import annotations
+
+import secrets
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+
+from requorum.remote import RemoteError
+from requorum.statefulset.access.kubectl import Kubectl, wait_out
+from requorum.statefulset.access.manifests import Purpose, own_pod, shell_program
+from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.facts.objects import OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
+from requorum.statefulset.facts.survey import Replica
+from requorum.threads import map_concurrently
+
+START_SECONDS = 180
+"""Enough to attach a volume to another node and to pull an image."""
+_HOPELESS = (*PULL_FAILURES, "CreateContainerConfigError", "CreateContainerError", "RunContainerError", "StartError")
+TOOLS_ADVICE = (
+    "If etcd's image has no shell, set `statefulset.tools_image` in the inventory to an image with a static BusyBox, "
+    "such as busybox:musl. The nodes must be able to pull it."
+)
+
+
+class NotMountedError(RemoteError):
+    """A pod has not started in time, although nothing is known to be wrong with its image."""
+
+
+def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) -> PodShell:
+    """Wait until one of Requorum's pods runs. Raises RemoteError."""
+    expected = f"Requorum's pod {name} starts"
+
+    def find_obstacle() -> str:
+        pod = kubectl.unrecorded.pods().get(name)
+        if pod is None or pod.is_terminating or not pod.is_ours:
+            raise RemoteError(member, expected=expected, found="It was deleted.", advice="Run the same command again.")
+        if pod.has_ended or pod.holdup.reason in _HOPELESS:
+            raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=TOOLS_ADVICE)
+        return "" if pod.is_running else str(pod.holdup) or "Pending"
+
+    if obstacle := wait_out(find_obstacle, START_SECONDS):
+        found = f"It has not started within {START_SECONDS} s: {obstacle}."
+        raise NotMountedError(
+            member, expected=expected, found=found, advice="Check its node and its volume, and rerun."
+        )
+    return open_shell(kubectl, workload, member, name)
+
+
+def open_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) -> PodShell:
+    return PodShell(kubectl, member, name, shell_program(workload.target), workload.settings(member).bin_dir)
+
+
+def remove_own_pods(kubectl: Kubectl, is_chosen: Callable[[Pod], bool], seconds: float = 60) -> str:
+    """Delete some of Requorum's pods for this StatefulSet, and return the names of those that are not gone in time."""
+
+    def find_remaining() -> str:
+        own = [pod for pod in kubectl.unrecorded.pods().values() if pod.labels.get(OWNER_LABEL) == kubectl.target.name]
+        chosen = list(filter(is_chosen, own))
+        map_concurrently(kubectl.delete_pod, chosen)
+        return ", ".join(pod.name for pod in chosen)
+
+    return wait_out(find_remaining, seconds)
+
+
+class TemporaryPods:
+    """The clients and readers of one process."""
+
+    def __init__(self, kubectl: Kubectl) -> None:
+        self._kubectl = kubectl
+        self.announce: Callable[[str], None] = lambda text: None
+        self._announced: set[str] = set()
+        self._starting_client = threading.Lock()
+        self._names: set[str] = set()
+        self._shells: dict[str, PodShell] = {}
+
+    def reader(self, workload: Workload, replica: Replica) -> PodShell:
+        """Return a pod that has a member's claims. Raises RemoteError."""
+        if replica.name not in self._shells:
+            self._announce("Temporary pods mount claims read-only, to inspect them. They are removed afterwards.")
+            self._shells[replica.name] = self._start(workload, replica.name, "reader", replica.pod or replica.holder)
+        return self._shells[replica.name]
+
+    def client(self, workload: Workload, beside: Pod) -> PodShell:
+        """Return a pod that can run etcdctl. Raises RemoteError."""
+        with self._starting_client:
+            if not self._shells:
+                self._announce("A temporary pod runs etcdctl. It is removed afterwards.")
+                self._shells[""] = self._start(workload, beside.name, "client", beside)
+            return next(iter(self._shells.values()))
+
+    def dismiss(self) -> None:
+        """Begin to delete the pods, without waiting for them."""
+        self._remove(self._kubectl, seconds=0)
+
+    def close(self) -> None:
+        with suppress(RemoteError):  # Such a pod ends by itself, and a later run removes it.
+            self._remove(self._kubectl.unrecorded, seconds=30)
+        self._names.clear()
+
+    def _announce(self, text: str) -> None:
+        if text not in self._announced:
+            self._announced.add(text)
+            self.announce(text)
+
+    def _start(self, workload: Workload, member: str, purpose: Purpose, beside: Pod | None) -> PodShell:
+        name = f"{member}-{purpose}-{secrets.token_hex(3)}"
+        self._names.add(name)
+        self._kubectl.create_pod(own_pod(workload, member, name, purpose, beside.node if beside else ""))
+        return await_shell(self._kubectl, workload, member, name)
+
+    def _remove(self, kubectl: Kubectl, seconds: float) -> None:
+        def is_unneeded(pod: Pod) -> bool:
+            is_expired = pod.has_ended and pod.labels.get(PURPOSE_LABEL) != "maintenance"
+            return is_expired or pod.name in self._names
+
+        self._shells.clear()
+        if self._names:
+            remove_own_pods(kubectl, is_unneeded, seconds)

@@ -1,0 +1,100 @@
+"""Send requests to the API server through one `kubectl proxy`.
+
+A recovery makes hundreds of requests, and starting kubectl for each would take most of its time. The proxy listens on a
+Unix socket in a private directory, and ends with this process even if that is killed.
+"""
+
+from __future__ import annotations
+
+import json
+import select
+import socket
+import subprocess
+import tempfile
+import threading
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import NamedTuple
+
+from requorum.remote.result import as_text
+
+_SUPERVISOR = 'directory=$1; shift; "$@" 2> "$directory/log" & exec >&-; read -r _; rm -rf "$directory"; kill 0'
+_START_SECONDS = 30
+_MAX_PARENT_LENGTH = 70
+"""The path of a Unix socket is limited to about 100 bytes."""
+
+
+class Response(NamedTuple):
+    status: int
+    """0 if there was no response. `text` then says why."""
+    text: str
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.status < 300
+
+    @property
+    def message(self) -> str:
+        """The reason for a failure."""
+        with suppress(ValueError, KeyError, TypeError):
+            return str(json.loads(self.text)["message"])
+        return self.text.strip() or f"HTTP status {self.status}"
+
+
+class Proxy:
+    """Starts on first use."""
+
+    def __init__(self, kubectl: Sequence[str]) -> None:
+        self._kubectl = kubectl
+        self._starting = threading.Lock()
+        self._supervisor: subprocess.Popen[bytes] | None = None
+        self._directory = Path()
+
+    def request(self, method: str, path: str, body: object, content_type: str, seconds: float) -> Response:
+        content = None if body is None else json.dumps(body).encode()
+        try:
+            with closing(HTTPConnection("localhost")) as connection:
+                connection.sock = socket.socket(socket.AF_UNIX)
+                connection.sock.settimeout(seconds)
+                connection.sock.connect(self._find_socket())
+                connection.request(method, path, content, {"Content-Type": content_type, "User-Agent": "requorum"})
+                response = connection.getresponse()
+                return Response(response.status, as_text(response.read()))
+        except TimeoutError:
+            return Response(0, f"kubectl got no answer within {seconds:.0f} s")
+        except (OSError, HTTPException) as error:
+            return Response(0, self._read_log() or str(error))
+
+    def close(self) -> None:
+        with self._starting:
+            if self._supervisor:
+                self._supervisor.communicate()  # It ends when its input does.
+                self._supervisor = None
+
+    def _find_socket(self) -> str:
+        with self._starting:
+            if self._supervisor is None:
+                self._start()
+        return str(self._directory / "socket")
+
+    def _start(self) -> None:
+        parent = tempfile.gettempdir()
+        self._directory = Path(
+            tempfile.mkdtemp(prefix="requorum-", dir=parent if len(parent) < _MAX_PARENT_LENGTH else "/tmp")
+        )
+        proxy = [*self._kubectl, "proxy", f"--unix-socket={self._directory}/socket", "--append-server-path"]
+        self._supervisor = subprocess.Popen(
+            ["/bin/sh", "-c", _SUPERVISOR, "requorum-proxy", str(self._directory), *proxy],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,  # After Ctrl-C, the run still has to remove its pods and its lock.
+        )
+        select.select([self._supervisor.stdout], [], [], _START_SECONDS)  # kubectl prints a line once it listens.
+
+    def _read_log(self) -> str:
+        with suppress(OSError):
+            return as_text((self._directory / "log").read_bytes())
+        return ""

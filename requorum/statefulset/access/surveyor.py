@@ -1,0 +1,146 @@
+"""Survey a StatefulSet: read its objects, ask its members, and compare their data."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from functools import partial
+
+from requorum.inventory import EtcdAuth
+from requorum.remote import RemoteError
+from requorum.statefulset.access.etcdctl import NO_SHELL, Etcdctl, EtcdctlError
+from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.pods import TemporaryPods
+from requorum.statefulset.facts.log import parse_container_log
+from requorum.statefulset.facts.marker import parse_marker
+from requorum.statefulset.facts.objects import Pod, Workload
+from requorum.statefulset.facts.survey import Fingerprint, Replica, Survey, names_of
+from requorum.threads import map_concurrently, read_each
+
+MAX_MEMBERS = 15
+_COMPARISONS = 3
+"""A compaction or a write can make equal members differ for a moment."""
+_NODE_FAILURE = re.compile("dial tcp|dialing backend|no route to host|i/o timeout|No agent available|got no answer")
+_LOOKUP_FAILURE = re.compile(r"lookup [\w.-]+[^\"\\]*")
+
+
+@dataclass(frozen=True)
+class Surveyor:
+    """The methods raise RemoteError if the API server fails, but not if a member does."""
+
+    kubectl: Kubectl
+    auth: EtcdAuth | None
+    temporary: TemporaryPods | None = None
+    """None if no pod may be created."""
+
+    def survey(self, skipped: Collection[str] = ()) -> Survey:
+        """Read the StatefulSet and ask its members, except for those in `skipped`."""
+        pods = self.kubectl.pods()
+        claims = self.kubectl.claims()
+        workload = self.kubectl.workload()
+        marker = parse_marker(workload)
+
+        def read(name: str) -> Replica:
+            own_claims = {claim: claims.get(claim) for claim in workload.claim_names(name)}
+            replica = Replica(name, workload.settings(name), claims=own_claims)
+            pod = pods.get(name)
+            if pod is None or pod.is_ours:
+                return replace(replica, holder=pod)
+            replica = replace(replica, pod=pod)
+            return replica if name in skipped else self._ask(workload, replica, pod)
+
+        count = marker.size if marker else _count_members(workload, claims)
+        replicas = read_each(workload.pod_names(count), read)
+        if marker is None and workload.replicas and any(replica.is_serving for replica in replicas.values()):
+            replicas = {name: replicas[name] for name in workload.pod_names(workload.replicas)}
+        survey = self._compare(Survey(workload, replicas, marker))
+        return replace(survey, dns_error=self._try_dns(survey, skipped))
+
+    def etcdctl(self, workload: Workload, pod: Pod) -> Etcdctl:
+        relay = partial(self.temporary.client, workload, pod) if self.temporary else None
+        return Etcdctl(self.kubectl, pod, workload.settings(pod.name, pod), self.auth, relay)
+
+    def has_shell(self, pod: Pod) -> bool:
+        """Return False if a running pod is known to have no shell."""
+        words = ["exec", pod.name, "-c", pod.container["name"], "--", "sh", "-c", "true"]
+        return NO_SHELL not in self.kubectl.attempt(words, host=pod.name).stderr
+
+    def _ask(self, workload: Workload, replica: Replica, pod: Pod) -> Replica:
+        if pod.is_running and not pod.is_parked and not pod.is_terminating:
+            etcdctl = self.etcdctl(workload, pod)
+            try:
+                status = etcdctl.status()
+                replica = replace(replica, status=status)
+                if status.leader and not status.is_learner:
+                    return replace(replica, revision=etcdctl.revision(), members=etcdctl.members())
+            except EtcdctlError as error:
+                replica = replace(replica, error=error.found)
+        if not pod.node:
+            return replica
+        logs = [self.kubectl.read_log(pod)]
+        if not logs[0].is_success and _NODE_FAILURE.search(logs[0].message):
+            return replace(replica, node_error=last_error(logs[0].message))
+        if pod.is_running and pod.restarts and replica.status is None:
+            logs.insert(0, self.kubectl.read_log(pod, previous=True))
+        return replace(replica, log=parse_container_log("".join(log.text for log in logs if log.is_success)))
+
+    def _compare(self, survey: Survey) -> Survey:
+        """Add the fingerprints of the serving members."""
+        for _ in range(_COMPARISONS):
+            if len(survey.serving) < 2:
+                break
+            newest = max(replica.revision for replica in survey.serving)
+            compared = map_concurrently(partial(self._fingerprint, survey.workload, newest), survey.serving)
+            survey = replace(survey, replicas={**survey.replicas, **{replica.name: replica for replica in compared}})
+            if len(survey.histories) == 1:
+                break
+        return survey
+
+    def _fingerprint(self, workload: Workload, newest: int, replica: Replica) -> Replica:
+        """A linearizable read returns at least the revision that any other member of its history has served."""
+        status = replica.status
+        if replica.pod is None or status is None:
+            return replica
+        etcdctl = self.etcdctl(workload, replica.pod)
+        try:
+            if replica.revision < newest or replica.fingerprint:
+                replica = replace(replica, revision=etcdctl.revision())
+            revision = min(newest, replica.revision)
+            value = etcdctl.hash(revision, status.db_bytes)
+        except EtcdctlError as error:
+            return replace(replica, members=None, error=error.found)
+        return replace(replica, fingerprint=Fingerprint(status.cluster_id, revision, value))
+
+    def _try_dns(self, survey: Survey, skipped: Collection[str]) -> str:
+        """If a member has failed, have one running pod look up another. A pod finds its own name without DNS."""
+        if set(names_of(survey.failed)) <= set(skipped):
+            return ""
+        running = [
+            replica for replica in (*survey.failed, *survey.serving) if replica.is_running and not replica.node_error
+        ]
+        if len(running) < 2 or running[-1].pod is None:
+            return ""
+        try:
+            asking = self.etcdctl(survey.workload, running[-1].pod)
+            asking.run("endpoint", "status", seconds=2, host=running[0].settings.peer_host)
+        except EtcdctlError as error:
+            if failure := _LOOKUP_FAILURE.search(error.found):
+                return failure[0]
+        return ""
+
+
+def _count_members(workload: Workload, claims: Collection[str]) -> int:
+    """Return how many members there are. Operators often scale a broken StatefulSet down before they ask for help."""
+    count = max(workload.replicas, workload.initial_size, 1)
+    if not workload.replicas and not workload.initial_size:
+        possible = {workload.data_storage(name).claim for name in workload.pod_names(MAX_MEMBERS)}
+        count = max(1, len(possible.intersection(claims)))
+    if count > MAX_MEMBERS:
+        raise RemoteError(
+            str(workload.target),
+            expected=f"an etcd cluster of at most {MAX_MEMBERS} members",
+            found=f"{count} replicas",
+            advice="Check that the inventory names the StatefulSet of etcd.",
+        )
+    return count

@@ -1,0 +1,51 @@
+"""Everything that the steps and checks of a StatefulSet import."""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+
+from requorum.plugin import ABORT, ACTS, ALWAYS
+from requorum.plugin.steps.assertions import require
+from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, step
+from requorum.plugin.steps.waiting import wait_for, wait_until
+from requorum.procedures.backup.newest import inspect_newest_backup
+from requorum.procedures.backup.verification import read_saved_snapshot
+from requorum.statefulset.changes.files import CHECKSUMS
+from requorum.statefulset.fixture import PodHost, StatefulSet
+from requorum.statefulset.restoring import StoppedVolumes, compare_with_snapshot, read_restored
+from requorum.statefulset.run import On
+
+__all__ = [
+    "ABORT",
+    "ACTS",
+    "ALWAYS",
+    "CHECKSUMS",
+    "On",
+    "PodHost",
+    "StatefulSet",
+    "StoppedVolumes",
+    "action",
+    "compare_with_snapshot",
+    "inspect_newest_backup",
+    "note",
+    "note_each",
+    "postcondition",
+    "precondition",
+    "read_restored",
+    "record_backup",
+    "require",
+    "save_snapshot",
+    "step",
+    "wait_for",
+    "wait_until",
+]
+
+
+def save_snapshot(host: PodHost, statefulset: StatefulSet) -> None:
+    """Be the step that saves a member's snapshot on the control node."""
+    path = statefulset.run.snapshot_path
+    with action("save a snapshot, and fetch it") as executor:
+        executor.apply(statefulset.operations.save_snapshot(host.name))
+    with postcondition("the snapshot matches its checksum, and every key is readable"):
+        snapshot = read_saved_snapshot(path)
+    record_backup(PurePosixPath(path.name), path, f"{snapshot.key_count} keys at revision {snapshot.revision}")

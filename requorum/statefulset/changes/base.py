@@ -1,0 +1,69 @@
+"""The base class of the changes to a StatefulSet."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import cast
+
+from requorum.changes.base import Change, ChangeFailedError, Shell
+from requorum.diagnosis.wording import lines
+from requorum.remote import RemoteError
+from requorum.remote.errors import ConnectionLostError
+from requorum.statefulset.access.etcdctl import EtcdctlError
+from requorum.statefulset.access.kubectl import wait_out
+from requorum.statefulset.access.pods import START_SECONDS
+from requorum.statefulset.access.session import MemberShell, Session
+from requorum.statefulset.facts.objects import Workload
+
+
+@dataclass(frozen=True)
+class ClusterChange(Change):
+    """A change that is made through kubectl, and only while the run has the lock."""
+
+    workload: Workload = field(repr=False)
+
+    @abstractmethod
+    def apply(self, session: Session) -> bool | None:
+        """Make the change, or return False if it was not needed. Raises ChangeFailedError and RemoteError."""
+
+    def do(self, shell: Shell) -> bool:
+        session = cast(MemberShell, shell).session
+        try:
+            session.lock.patch()
+            return self.apply(session) is not False
+        except ConnectionLostError:
+            raise
+        except RemoteError as error:
+            raise ChangeFailedError(lines(f"Expected: {error.expected}.", error.found, error.advice)) from None
+
+    def test(self) -> str:
+        raise NotImplementedError("this change is not a script")
+
+    def act(self) -> str:
+        raise NotImplementedError("this change is not a script")
+
+    @property
+    def seconds(self) -> float:
+        return START_SECONDS
+
+    def _await(self, find_obstacle: Callable[[], str]) -> None:
+        """Repeat an attempt until it returns no obstacle. A refusal from etcd counts as one."""
+
+        def attempt() -> str:
+            try:
+                return find_obstacle()
+            except EtcdctlError as error:
+                return error.found
+
+        if obstacle := wait_out(attempt, self.seconds):
+            raise ChangeFailedError(f"After {self.seconds:.0f} s: {obstacle}")
+
+
+class Transfer(ClusterChange):
+    """A change that may take as long as it makes progress."""
+
+    @property
+    def longest_seconds(self) -> float:
+        return 0

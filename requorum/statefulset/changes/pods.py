@@ -1,0 +1,211 @@
+"""Stop, fence and start the members' pods.
+
+Invariant: no pod is deleted by force, and the replicas are never reduced while Kubernetes would delete the claims.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from functools import partial
+
+from requorum.audit.journal.file import utc_now
+from requorum.changes.base import ChangeFailedError
+from requorum.statefulset.access.kubectl import wait_out
+from requorum.statefulset.access.lock import HEARTBEAT, setting
+from requorum.statefulset.access.manifests import member_pod, own_pod
+from requorum.statefulset.access.pods import START_SECONDS, await_shell, remove_own_pods
+from requorum.statefulset.access.session import Session, maintenance_name
+from requorum.statefulset.changes.base import ClusterChange
+from requorum.statefulset.facts.objects import ABSENT_DIGEST, OWNER_LABEL, PULL_FAILURES, Pod, Workload
+from requorum.threads import read_each
+
+WHEN_SCALED = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled"
+_LOADED = re.compile("became (leader|(pre-)?candidate)|elected leader")
+
+
+def _scale(session: Session, replicas: int) -> None:
+    """Set the replicas. A reduction carries the retention policy with it, in case something has reverted that."""
+    workload = session.kubectl.unrecorded.workload()
+    operations = [setting("/spec/replicas", replicas)]
+    if replicas < workload.replicas and "persistentVolumeClaimRetentionPolicy" in workload.spec:
+        operations.append(setting(WHEN_SCALED, "Retain"))
+    if replicas != workload.replicas:
+        session.lock.patch(*operations)
+
+
+def _find_unobserved(session: Session) -> str:
+    workload = session.kubectl.unrecorded.workload()
+    if workload.status.get("observedGeneration", 0) < workload.manifest["metadata"]["generation"]:
+        return "The StatefulSet's controller has not seen the change."
+    return ""
+
+
+def _hold(session: Session, workload: Workload, name: str, pod: Pod | None) -> bool:
+    """Take one step towards a maintenance pod under a member's name, and return whether it is there."""
+    if pod is None:
+        session.kubectl.create_pod(own_pod(workload, name, name, "maintenance"))
+    elif pod.is_ours and not pod.has_ended and not pod.is_terminating:
+        return True
+    else:
+        session.kubectl.delete_pod(pod)
+    return False
+
+
+def _park(session: Session, pod: Pod) -> None:
+    if not pod.is_parked:
+        image = f"{pod.container['image'].partition('@')[0]}@{ABSENT_DIGEST}"
+        patch = {"spec": {"containers": [{"name": pod.container["name"], "image": image}]}}
+        session.kubectl.patch_pod(pod, patch)
+
+
+@dataclass(frozen=True)
+class RetainClaims(ClusterChange):
+    def describe(self) -> str:
+        return f"set `whenScaled: Retain` on statefulset/{self.workload.name}"
+
+    def apply(self, session: Session) -> None:
+        session.lock.patch(setting(WHEN_SCALED, "Retain"))
+        self._await(partial(_find_unobserved, session))
+
+
+@dataclass(frozen=True)
+class HoldNames(ClusterChange):
+    """Replace the members' pods with maintenance pods of the same names. No controller can then start a member."""
+
+    names: tuple[str, ...]
+    mounted: tuple[str, ...]
+    """Those that have a claim. The others stay pending until the StatefulSet creates one."""
+
+    def describe(self) -> str:
+        return f"scale statefulset/{self.workload.name} to 0, and create the maintenance pods {', '.join(self.names)}"
+
+    @property
+    def seconds(self) -> float:
+        return START_SECONDS + float(self.workload.pod_spec.get("terminationGracePeriodSeconds", 30))
+
+    def apply(self, session: Session) -> None:
+        def find_unheld() -> str:
+            _scale(session, 0)  # This is repeated, because something may keep restoring the replicas.
+            pods = session.pods()
+            held = read_each(self.names, lambda name: _hold(session, self.workload, name, pods.get(name)))
+            if unheld := [name for name in self.names if not held[name]]:
+                return f"The pods {', '.join(unheld)} do not end, or something keeps scaling the StatefulSet up."
+            return ""
+
+        self._await(find_unheld)
+        for name in self.mounted:
+            await_shell(session.kubectl, self.workload, name, name)
+
+
+@dataclass(frozen=True)
+class StopMember(ClusterChange):
+    """Stop one member while the others run. Its pod gets an image that does not exist; without a pod, its name is held."""
+
+    def describe(self) -> str:
+        return f"stop etcd in the pod {self.host}, and keep it from starting"
+
+    def apply(self, session: Session) -> None:
+        def find_running() -> str:
+            pod = session.pods().get(self.host)
+            if pod is None or pod.is_ours or pod.is_terminating or pod.has_ended:
+                return "" if _hold(session, self.workload, self.host, pod) else "Its pod has not ended."
+            _park(session, pod)
+            if pod.is_parked and pod.holdup.reason in PULL_FAILURES:
+                return ""
+            # The kubelet reports the failed pull only when it looks at the pod again.
+            session.kubectl.unrecorded.patch_pod(pod, {"metadata": {"annotations": {HEARTBEAT: utc_now()[:19]}}})
+            return f"The kubelet has not stopped its container. {pod.holdup}"
+
+        self._await(find_running)
+
+
+@dataclass(frozen=True)
+class MountVolume(ClusterChange):
+    """Have a maintenance pod running on a stopped member's volume."""
+
+    def describe(self) -> str:
+        return f"mount {', '.join(self.workload.claim_names(self.host))} in a maintenance pod"
+
+    def apply(self, session: Session) -> None:
+        pod = require_stopped(session, self.host)
+        name = self.host
+        if not pod.is_ours:
+            name = maintenance_name(self.host)
+            remove_own_pods(session.kubectl, lambda earlier: earlier.name == name)
+            session.kubectl.create_pod(own_pod(self.workload, self.host, name, "maintenance", pod.node))
+        await_shell(session.kubectl, self.workload, self.host, name)
+
+
+def require_stopped(session: Session, name: str) -> Pod:
+    """Return the pod that keeps a member from running. Raises ChangeFailedError if it is gone."""
+    pod = session.pods().get(name)
+    if pod is None or pod.is_terminating or not (pod.is_ours or pod.is_parked):
+        raise ChangeFailedError(f"Something has deleted the pod {name}, so etcd may be using its volume again.")
+    return pod
+
+
+@dataclass(frozen=True)
+class Scale(ClusterChange):
+    replicas: int
+
+    def describe(self) -> str:
+        return f"scale statefulset/{self.workload.name} to {self.replicas}"
+
+    def apply(self, session: Session) -> None:
+        _scale(session, self.replicas)
+        self._await(partial(_find_unobserved, session))
+
+
+@dataclass(frozen=True)
+class StartMember(ClusterChange):
+    """Give a member a new pod from the template.
+
+    The pod is created here unless the controller is faster. With `OrderedReady`, the controller would wait for the first
+    member to be ready, which needs a quorum. It also stops at any name that is still held.
+    """
+
+    def describe(self) -> str:
+        return f"create the pod {self.host} again, from the StatefulSet's template"
+
+    def apply(self, session: Session) -> None:
+        pods = session.pods()
+        if maintenance_name(self.host) in pods:  # The new pod may need the volume on another node.
+            session.kubectl.delete_pod(pods[maintenance_name(self.host)])
+        old = pods.get(self.host)
+        if old:
+            session.kubectl.delete_pod(old)
+
+        def find_old() -> str:
+            pod = session.pods().get(self.host)
+            if pod is None:
+                session.kubectl.create_pod(member_pod(session.kubectl.unrecorded.workload(), self.host))
+            return "Its old pod has not ended." if pod and old and pod.uid == old.uid else ""
+
+        self._await(find_old)
+
+
+@dataclass(frozen=True)
+class ResumeMember(StartMember):
+    """Start a member with its old data, and let it load them. Emptied members then cannot bootstrap a new cluster."""
+
+    def apply(self, session: Session) -> None:
+        def find_unloaded() -> str:
+            pod = session.pods().get(self.host)
+            if pod and (pod.last_exit or _LOADED.search(session.kubectl.unrecorded.read_log(pod).text)):
+                return ""
+            return "etcd has not loaded its data."
+
+        super().apply(session)
+        wait_out(find_unloaded, self.seconds / 2)  # A damaged member may never do so, as before the recovery.
+
+
+@dataclass(frozen=True)
+class RemoveOwnPods(ClusterChange):
+    def describe(self) -> str:
+        return f"delete the pods with the label {OWNER_LABEL}={self.workload.name}"
+
+    def apply(self, session: Session) -> None:
+        session.temporary.dismiss()
+        if remaining := remove_own_pods(session.kubectl, lambda pod: True):
+            raise ChangeFailedError(f"These pods have not ended: {remaining}. Their node may be unreachable.")

@@ -1,0 +1,1 @@
+"""Judge copies of the volumes on the control node, and make the snapshot for a rebuild."""

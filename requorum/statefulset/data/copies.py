@@ -1,0 +1,140 @@
+"""Copy volumes to the control node, and judge the copies with the readers of `inspect`."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.salvage.inputs import Input
+from requorum.salvage.inspection.comparison import share_history
+from requorum.salvage.inspection.member import Inspection, inspect_input
+from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.access.transfer import BLOCK_SIZE, fetch_directories
+from requorum.statefulset.facts.objects import Workload
+from requorum.statefulset.facts.volume import Listing, Volume, parse_listing
+
+_NEW_DATABASE_BYTES = 64 << 10
+
+
+@dataclass(frozen=True)
+class Directories:
+    """A member's directories, and those on the same volumes in which a recovery keeps old and new files."""
+
+    data: str
+    wal: str
+    """Empty unless the WAL has a directory of its own."""
+    own: str
+    own_wal: str
+
+    @classmethod
+    def of(cls, workload: Workload, member: str, run: str) -> Directories:
+        settings = workload.settings(member)
+        return cls(
+            data=settings.data_dir,
+            wal=settings.wal_dir,
+            own=f"{workload.data_storage(member).path}/requorum-{run}",
+            own_wal=f"{workload.wal_storage(member).path}/requorum-{run}",
+        )
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The form in which the scripts take them."""
+        return self.data, self.wal, self.own, self.own_wal
+
+    @property
+    def new_data(self) -> str:
+        return f"{self.own}/new"
+
+    @property
+    def new_wal(self) -> str:
+        return f"{self.own_wal}/new/wal" if self.wal else f"{self.new_data}/member/wal"
+
+
+def list_volume(shell: PodShell, directories: Directories) -> Listing:
+    return parse_listing(shell.run("describe.sh", *directories.arguments))
+
+
+def fetch_volume(shell: PodShell, listing: Listing, into: Path) -> set[str]:
+    """Make `into` a data directory with a member's files, and return those that have changed. Raises RemoteError."""
+    directories = {"snap": f"{listing.member_dir}/snap", "wal": listing.wal_dir}
+    return fetch_directories(shell, directories, into / "member", "Fetch the volume")
+
+
+class Copies:
+    """The copies of some volumes, each in the directory with its pod's name. The methods raise SnapshotError."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._files = ExitStack()
+        self._inspections: dict[str, Inspection] = {}
+
+    def input(self, name: str) -> Input:
+        member = self.directory / name / "member"
+        database = member / "snap/db"
+        has_wal = any(member.glob("wal/*.wal"))
+        return Input(
+            label=name,
+            given=member,
+            kind="member",
+            database=database if database.exists() else None,
+            snap_dir=member / "snap",
+            wal_dir=member / "wal" if has_wal else None,
+        )
+
+    def inspect(self, name: str) -> Volume:
+        """Read the copy of a volume as it is now."""
+        return self._inspect(self.input(name))
+
+    def inspect_snapshot(self, label: str, snapshot: Snapshot) -> Volume:
+        path = Path(snapshot.local_path)
+        return self._inspect(Input(label, path, "snapshot", database=path))
+
+    def shares_history(self, label: str, other: str) -> bool | None:
+        """Compare two inspected copies. None means that they have nothing to compare."""
+        return share_history(self._inspections[label], self._inspections[other])
+
+    def close(self) -> None:
+        self._files.close()
+
+    def _inspect(self, source: Input) -> Volume:
+        inspection = inspect_input(source, self._files)
+        self._inspections[source.label] = inspection
+        database = inspection.database
+        data = DataDir(inspection.log, database.summary, "", raft=inspection.raft)
+        return Volume(
+            has_writes=_may_have_writes(inspection),
+            damage=tuple(inspection.damage) if inspection.starts != "yes" else (),
+            member_id=inspection.member_id,
+            cluster_id=inspection.cluster_id,
+            revision=inspection.revision or 0,
+            unapplied_writes=inspection.unapplied_writes or 0,
+            last=inspection.last,
+            members=data.members,
+            is_changing_members=data.members != data.eventual_members,
+            size=database.summary.size if database.summary else database.size,
+            live_size=database.usage.size if database.usage else 0,
+            alarms=frozenset(alarm.kind for alarm in database.summary.alarms) if database.summary else frozenset(),
+        )
+
+
+def _may_have_writes(inspection: Inspection) -> bool:
+    source = inspection.source
+    if (inspection.revision or 0) > 1 or inspection.unapplied_writes != 0 or inspection.may_have_lost_keys:
+        return True
+    if source.wal_dir and inspection.log is None:
+        return True
+    if source.database is None or inspection.revision is not None:
+        return False
+    return not _is_blank(source.database)
+
+
+def _is_blank(database: Path) -> bool:
+    """Return whether a file is what a failed bootstrap leaves: a few pages without a bucket for keys, and then zeros."""
+    with database.open("rb") as file:
+        if b"key" in file.read(_NEW_DATABASE_BYTES):
+            return False
+        return all(block.count(0) == len(block) for block in iter(partial(file.read, BLOCK_SIZE), b""))

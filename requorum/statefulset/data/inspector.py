@@ -1,0 +1,150 @@
+"""Answer the questions of the rules from copies of the volumes, which pods that mount them read-only send."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.wording import as_sentence
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts.machine.disk import Room
+from requorum.problems import Problem
+from requorum.procedures.restore.snapshots.source import SnapshotSource
+from requorum.remote import RemoteError
+from requorum.remote.temp_dir import LocalDiskFullError
+from requorum.request import Request
+from requorum.statefulset.access.pods import NotMountedError
+from requorum.statefulset.access.session import Session
+from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.data.copies import Copies, Directories, fetch_volume, list_volume
+from requorum.statefulset.data.snapshot import Ingredients, refusing
+from requorum.statefulset.facts.marker import PLAIN_RESTORE
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.volume import Listing, Volume
+from requorum.statefulset.rules.causes import not_mounted
+from requorum.statefulset.rules.work import Forecast, refuse_if
+from requorum.threads import read_each
+
+
+class VolumeInspector:
+    """Implements `Inspector`. Each volume is read once, so that repeating a diagnosis is cheap."""
+
+    def __init__(self, session: Session, request: Request, cluster: str, directory: Path) -> None:
+        self._session = session
+        self._request = request
+        self._copies = Copies(directory)
+        self._source = None
+        if request.restore:
+            self._source = SnapshotSource(request.restore, cluster, {}, identities=list(map(Path, request.identities)))
+        self._listings: dict[str, Listing] = {}
+        self._served: dict[str, Volume] = {}
+        self._forecasts: dict[object, Forecast] = {}
+        self._claims: dict[str, list[str]] = {}
+        self.read: dict[str, Volume] = {}
+        self.survey: Survey
+
+    def use(self, survey: Survey) -> None:
+        """Answer for this survey from now on. What was read of a claim that has been replaced is forgotten."""
+        self.survey = survey
+        for name, replica in survey.replicas.items():
+            claims = [f"{claim.uid} {claim.phase}" for claim in replica.claims.values() if claim]
+            if self._claims.get(name) != claims:
+                self.read.pop(name, None)
+                self._listings.pop(name, None)
+            self._claims[name] = claims
+
+    def close(self) -> None:
+        self._copies.close()
+        if self._source:
+            self._source.close()
+
+    @property
+    def given(self) -> Snapshot | None:
+        """The snapshot that `--restore` names. Raises RefusalError if it is unusable."""
+        if self._source is None:
+            return None
+        snapshot, problems = self._source.result()
+        refuse_if(problems)
+        return snapshot
+
+    @property
+    def version(self) -> str:
+        """The version of etcd in the template's image; empty if no pod has reported it."""
+        return max((listing.version for listing in self._listings.values()), default="")
+
+    def volumes(self, replicas: Sequence[Replica]) -> dict[str, Volume]:
+        unread = [replica.name for replica in replicas if replica.name not in self.read]
+        with refusing():
+            self.read |= read_each(unread, self._read)
+        return {replica.name: self.read[replica.name] for replica in replicas}
+
+    def rooms(self, replicas: Sequence[Replica]) -> dict[str, Room]:
+        names = [replica.name for replica in replicas if replica.claims and replica.has_volume]
+        return read_each(names, lambda name: self._list(name).room)
+
+    def served(self, replica: Replica) -> Volume:
+        if replica.name not in self._served:
+            label = f"served-by-{replica.name}"
+            snapshot = self._session.fetch_snapshot(self.survey.workload, replica.name, self._copies.directory / label)
+            self._served[replica.name] = self._copies.inspect_snapshot(label, snapshot)
+        return self._served[replica.name]
+
+    def shares_history(self, name: str, other: str) -> bool | None:
+        return self._copies.shares_history(name, other)
+
+    def shares_served_history(self, name: str, serving: Replica) -> bool | None:
+        self.served(serving)
+        return self._copies.shares_history(name, f"served-by-{serving.name}")
+
+    def identify_request(self) -> str:
+        checksum = self.given.sha256 if self.given else ""
+        if self._request.to_revision:
+            return f"replay to {self._request.to_revision} {checksum}".strip()
+        return f"{PLAIN_RESTORE} {checksum}" if checksum else ""
+
+    def forecast(self, sources: Sequence[str], decisions: Decisions) -> Forecast:
+        is_serving = bool(self.survey.serving)
+        key = (tuple(sources), decisions.survivor, is_serving)
+        if key not in self._forecasts:
+            volumes = {name: self.read[name] for name in sources}
+            ingredients = Ingredients(
+                self._copies, volumes, self.given, self._request.to_revision, decisions, self.version
+            )
+            with refusing():
+                self._forecasts[key] = ingredients.forecast(is_serving=is_serving)
+        return self._forecasts[key]
+
+    def _reader(self, name: str) -> PodShell:
+        return self._session.temporary.reader(self.survey.workload, self.survey.replicas[name])
+
+    def _list(self, name: str) -> Listing:
+        if name not in self._listings:
+            begun = self.survey.rebuild
+            run = begun.name if begun and begun.stage == "stopping" else "none"
+            self._listings[name] = list_volume(self._reader(name), Directories.of(self.survey.workload, name, run))
+        return self._listings[name]
+
+    def _read(self, name: str) -> Volume:
+        replica = self.survey.replicas[name]
+        if not replica.has_volume:
+            return Volume()
+        copy = self._copies.directory / name
+        try:
+            listing = self._list(name)
+            fetch_volume(self._reader(name), listing, copy)
+            volume = self._copies.inspect(name)
+            if volume.has_writes and volume.damage and replica.is_running:
+                # A copy of files that are being written can look damaged.
+                is_changing = "snap/db" in fetch_volume(self._reader(name), listing, copy)
+                again = self._copies.inspect(name)
+                volume = replace(again, damage=()) if is_changing and again.damage != volume.damage else again
+        except LocalDiskFullError:
+            raise
+        except NotMountedError as error:
+            return Volume(obstacle=not_mounted(name, f"No pod can mount its volume. {error.found}", error.advice))
+        except RemoteError as error:
+            summary = f"Its volume could not be read. {as_sentence(error.found)}"
+            return Volume(obstacle=Problem("data-not-read", name, summary, error.advice))
+        return replace(volume, listing=listing)

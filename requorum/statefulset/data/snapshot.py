@@ -1,0 +1,191 @@
+"""Forecast and make the snapshot of a rebuild: the operator's own, or a salvage of the volumes."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from requorum.backups.key_store import with_bump_record
+from requorum.backups.snapshot_file import SnapshotError, open_store, read_file, read_local
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.etcd.bump import Bump, decide_bump
+from requorum.etcd.snapshot import RESCUE, Snapshot
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.versions import release_of
+from requorum.problems import REBUILD, Evidence, Problem
+from requorum.remote import temp_directory
+from requorum.salvage.advice import RECOVERY
+from requorum.salvage.last_resort import list_uncertain, summarize
+from requorum.salvage.local_etcd import LocalSandbox
+from requorum.salvage.output import listing_beside, write_output
+from requorum.salvage.paths import PathProvider
+from requorum.salvage.rebuild import clear_alarms, decisions_for, rebuild
+from requorum.salvage.sources import Sources, find_writer
+from requorum.statefulset.data.copies import Copies
+from requorum.statefulset.facts.marker import Rebuild, Restored
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.work import Forecast, RefusalError
+
+_GIVEN = "the snapshot"
+_STILL_SERVING = "The cluster still serves. Any writes that it accepts from now on are discarded."
+
+
+@contextmanager
+def refusing() -> Iterator[None]:
+    """Raise a SnapshotError of the block as a RefusalError."""
+    try:
+        yield
+    except SnapshotError as error:
+        raise RefusalError([error.problem]) from None
+
+
+@dataclass(frozen=True)
+class Ingredients:
+    """What the snapshot is made from. The methods raise SnapshotError and RemoteError."""
+
+    copies: Copies
+    volumes: Mapping[str, Volume]
+    """The volumes that have the kept history."""
+    given: Snapshot | None
+    to_revision: str
+    decisions: Decisions
+    version: str
+    """That of the image's etcd."""
+
+    def forecast(self, *, is_serving: bool) -> Forecast:
+        forecast = self._forecast_restore(self._as_it_is) if self._as_it_is else self._forecast_salvage()
+        if is_serving and (self.given or self._target) and self.volumes:
+            return replace(forecast, losses=(*forecast.losses, _STILL_SERVING), needs=forecast.needs | REBUILD)
+        return forecast
+
+    def write(self, sandbox: LocalSandbox, forecast: Forecast, path: Path) -> Snapshot:
+        """Write a snapshot without alarms, once the image's etcd has loaded it and accepted a write."""
+        with temp_directory() as work, ExitStack() as cleanup:
+            if self._as_it_is:
+                database, _ = clear_alarms(self._as_it_is, work)
+                sandbox.try_out(database)
+            else:
+                sources = cleanup.enter_context(closing(self._open_sources()))
+                accepted = self.decisions | Decisions(accept_loss=bool(forecast.losses))
+                is_rescue = self.to_revision == RESCUE
+                made = rebuild(sources, self._target, sandbox, RECOVERY, work, accepted, rescue=is_rescue)
+                database = made.database
+                if made.chosen.rescue and summarize(made.chosen.rescue).has_list:
+                    cleanup.enter_context(listing_beside(path, list_uncertain(made.chosen.rescue)))
+            used = read_local(database.local_path, read_db()).size
+            write_output(replace(database, size=used), path, ())
+        return read_file(path, path.name, is_predicted=True)
+
+    @property
+    def _as_it_is(self) -> Snapshot | None:
+        """The operator's snapshot, unless a WAL is to be replayed on it."""
+        return None if self.to_revision else self.given
+
+    @property
+    def _target(self) -> int | None:
+        return int(self.to_revision) if self.to_revision.isdecimal() else None
+
+    def _open_sources(self) -> Sources:
+        inputs = [self.copies.input(name) for name in self.volumes]
+        return Sources(PathProvider(inputs, RECOVERY, self.version, self.decisions.survivor), self.given)
+
+    def _require_release(self, wrote: str) -> None:
+        if release_of(self.version) < release_of(wrote):
+            summary = f"etcd {wrote} wrote this data, but the StatefulSet's image has etcd {self.version}."
+            raise SnapshotError(Problem("snapshot-too-new", "", summary, f"Give it an image with etcd {wrote}."))
+
+    def _forecast_restore(self, given: Snapshot) -> Forecast:
+        self._require_release(given.etcd_version)
+        self.copies.inspect_snapshot(_GIVEN, given)
+        ahead = []
+        for name, volume in self.volumes.items():
+            if (
+                volume.damage
+                or volume.highest_revision > given.revision
+                or not self.copies.shares_history(name, _GIVEN)
+            ):
+                ahead.append(name)
+        losses = [f"Every write after the snapshot's revision {given.revision} is lost."]
+        if ahead:
+            losses.append(f"The data of {', '.join(ahead)} may have writes that the snapshot lacks.")
+        return Forecast(
+            source=given.label,
+            revision=given.revision,
+            key_count=given.key_count,
+            size=given.size,
+            losses=tuple(losses),
+            notes=given.notes,
+            needs=Decisions(accept_loss=bool(ahead)),
+            highest_revision=max([given.revision, *(volume.highest_revision for volume in self.volumes.values())]),
+            is_kubernetes=given.is_kubernetes,
+            sha256=given.sha256,
+        )
+
+    def _forecast_salvage(self) -> Forecast:
+        if not self.volumes and not self.given:
+            problem = Problem("no-usable-data", "", "No volume has any data.", evidence=Evidence.MISSING_DATA)
+            raise SnapshotError(problem.offering(REBUILD, "Restore a backup or a snapshot with `--restore SNAPSHOT`."))
+        with closing(self._open_sources()) as sources:
+            chosen = sources.rescue() if self.to_revision == RESCUE else sources.choose(self._target)
+            unrelated = sources.describe_unrelated(chosen)
+            chosen = replace(chosen, losses=(*chosen.losses, *unrelated))
+            self._require_release(find_writer(chosen, sources.provider))
+            figures = summarize(chosen.rescue).describe() if chosen.rescue else ()
+        # Intact volumes lack only what the others alone had. As on hosts, the confirmation is enough for that.
+        is_damaged = any(volume.damage for volume in self.volumes.values())
+        needs_flags = is_damaged or chosen.rescue or self.to_revision or unrelated
+        sizes = [volume.size for volume in self.volumes.values()]
+        return Forecast(
+            source=f"the data of {', '.join(self.volumes)}" if self.volumes else _GIVEN,
+            revision=chosen.revision,
+            key_count=chosen.key_count,
+            size=max([self.given.size if self.given else 0, *sizes]),
+            losses=chosen.losses,
+            notes=tuple(filter(None, (*figures, *chosen.notes, chosen.alternative))),
+            needs=decisions_for(chosen) if needs_flags else UNDECIDED,
+            highest_revision=max(chosen.revision, sources.highest_revision),
+            is_kubernetes=bool(chosen.base and chosen.base.is_kubernetes),
+        )
+
+
+def choose_bump(wanted: bool | None, forecast: Forecast, version: str, rebuild: Rebuild) -> Bump:
+    return decide_bump(
+        wanted,
+        is_kubernetes=forecast.is_kubernetes,
+        tools={"": version},
+        may_have_lost_writes=bool(forecast.losses or rebuild.discarded),
+        behind=forecast.highest_revision - forecast.revision,
+    )
+
+
+def describe_restored(snapshot: Snapshot, bump: int, cluster_id: int) -> Restored:
+    """Return what a member must have that is restored from a snapshot."""
+    revision = snapshot.revision
+    hashes: tuple[int, ...] = (snapshot.records_hash, snapshot.live_hash)
+    if bump:
+        revision = snapshot.last_record + bump
+        hashes = (with_bump_record(snapshot.live_hash, revision),)
+    digest = digest_keys(snapshot, snapshot.revision)
+    return Restored(f"{cluster_id:x}", revision, snapshot.key_count, hashes, digest, snapshot.size, bump)
+
+
+def digest_keys(snapshot: Snapshot, revision: int) -> str:
+    """Return a digest of the keys, values and leases at a revision; empty if that revision is compacted."""
+    digest = hashlib.sha256()
+    with open_store(snapshot, revision) as store:
+        if store.db.compact_revision > revision:
+            return ""
+        for pair in store.between():
+            numbers = (
+                len(pair.key),
+                len(pair.value),
+                pair.create_revision,
+                pair.mod_revision,
+                pair.version,
+                pair.lease,
+            )
+            digest.update(b"%a%b%b" % (numbers, pair.key, pair.value))
+    return digest.hexdigest()

@@ -1,0 +1,164 @@
+"""Survey a StatefulSet until it has settled, store the diagnosis on the run, and journal both."""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import replace
+
+from requorum.audit.journal.records import HostSurveyed, MemberState, VerdictGiven
+from requorum.diagnosis.bump import BumpPlan
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.diagnosis.preflight.space import Place, check_room
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.wording import lines
+from requorum.engine.local_disk import measure_locally
+from requorum.etcd.bump import Bump
+from requorum.inventory.decisions import resolve_decisions
+from requorum.problems import Problem
+from requorum.statefulset.access.kubectl import wait_out
+from requorum.statefulset.data.snapshot import choose_bump
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.abort import plan_rollback
+from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
+from requorum.statefulset.rules.work import Work
+from requorum.statefulset.run import StatefulSetRun
+
+SETTLE_SECONDS = 40
+"""How long pods get to start and to elect a leader. DNS may cache the absence of a new pod for 30 seconds."""
+
+
+def examine_statefulset(run: StatefulSetRun) -> None:
+    """Raises RemoteError and DecisionError."""
+
+    def find_unsettled() -> str:
+        survey = run.session.surveyor.survey()
+        _adopt_survey(run, survey)
+        run.diagnosis = _diagnose(run, survey)
+        return "unsettled" if run.diagnosis.settling else ""
+
+    wait_out(find_unsettled, SETTLE_SECONDS)
+    run.session.temporary.dismiss()
+    run.surveyed_at = time.monotonic()
+
+
+def _adopt_survey(run: StatefulSetRun, survey: Survey) -> None:
+    run.surveyed = survey
+    run.recovery = survey.marker.recovery if survey.marker else run.name
+    run.inventory = replace(run.inventory, pods=tuple(survey.replicas))
+    typed = run.request.decisions
+    member_ids = [name for name in typed.lost if re.fullmatch("[0-9a-f]{8,16}", name)]
+    run.inventory = replace(run.inventory, decisions=resolve_decisions(run.inventory, typed, member_ids))
+
+
+def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
+    if run.mode == "checks":
+        return diagnose_without_volumes(survey)
+    if run.mode == "abort":
+        return diagnose_without_volumes(survey).with_plan(plan_rollback(survey))
+
+    inspector = run.inspector
+    inspector.use(survey)
+    diagnosis = diagnose_statefulset(survey, run.inventory.decisions, inspector, run.name, run.mode)
+    run.volumes = dict(inspector.read)
+    run.version = inspector.version
+    work = diagnosis.plan(Work)
+    if work.rebuild and work.forecast:
+        run.given = inspector.given
+        highest = max(volume.highest_revision for volume in run.volumes.values())
+        forecast = replace(work.forecast, highest_revision=max(highest, work.forecast.highest_revision))
+        bump = choose_bump(run.inventory.etcd.bump_revision, forecast, run.version, work.rebuild)
+        diagnosis = diagnosis.with_plan(BumpPlan(bump)).refused(bump.problems)
+    elif work.rebuild and work.rebuild.restored and work.rebuild.restored.bump:
+        diagnosis = diagnosis.with_plan(BumpPlan(Bump(work.rebuild.restored.bump)))
+    return diagnosis.refused(_check_local_room(run, work))
+
+
+def _check_local_room(run: StatefulSetRun, work: Work) -> list[Problem]:
+    needed = run.database_size if work.repairs else 0
+    if work.forecast:
+        needed = work.forecast.size + sum(path.stat().st_size for path in run.scratch.glob("*/member/*/*"))
+    place = Place(
+        "", f"{run.folder} on the control node", measure_locally(run.folder), "Or choose another with `--reports`."
+    )
+    return check_room("backup-no-space", place, needed, "the backups") if needed else []
+
+
+def record_members(run: StatefulSetRun) -> None:
+    for replica in run.survey.replicas.values():
+        state: MemberState = "stopped"
+        if replica.is_serving:
+            state = "serving"
+        elif replica.holder or (replica.pod and replica.pod.is_parked):
+            state = "fenced"
+        elif replica.is_running:
+            state = "not-serving"
+        found = describe_replica(replica, run.volumes.get(replica.name))
+        found["node"] = replica.pod.node if replica.pod else ""
+        found["claims"] = ", ".join(replica.claims)
+        found["log"] = lines(*replica.log.errors)
+        pairs = tuple((label, text) for label, text in found.items() if text)
+        run.journal.add(HostSurveyed(replica.name, not replica.node_error, pairs, state))
+
+
+def describe_replica(replica: Replica, volume: Volume | None) -> dict[str, str]:
+    """Return a member's cells in the members table. A dash stands for a value that was not read."""
+    revision = replica.revision or (volume and volume.has_writes and volume.revision)
+    etcd = "down"
+    if replica.is_serving:
+        etcd = "serving"
+    elif replica.node_error:
+        etcd = "-"
+    elif replica.status and replica.status.is_learner:
+        etcd = "learner"
+    elif replica.is_running:
+        etcd = "not serving"
+    return {
+        "pod state": _pod_state(replica),
+        "etcd state": etcd,
+        "data": _data_state(volume),
+        "revision": str(revision or "-"),
+    }
+
+
+def _pod_state(replica: Replica) -> str:
+    pod = replica.pod
+    if pod is None:
+        return "held" if replica.holder else "absent"
+    if replica.node_error:
+        return "unreachable"
+    if pod.is_parked:
+        return "stopped"
+    if pod.is_terminating:
+        return "Terminating"
+    return "Running" if pod.is_running else pod.holdup.reason or "not running"
+
+
+def _data_state(volume: Volume | None) -> str:
+    if volume is None or volume.obstacle:
+        return "-"
+    if not volume.has_writes:
+        return "none"
+    return "damaged" if volume.damage else "present"
+
+
+def record_diagnosis(run: StatefulSetRun) -> None:
+    diagnosis = run.current_diagnosis
+    survey = run.survey
+    run.journal.add(
+        VerdictGiven(
+            verdict=diagnosis.verdict.value,
+            proof=diagnosis.proof,
+            advice=diagnosis.advice,
+            survivor="",
+            loss=diagnosis.loss,
+            hosts=run.inventory.pods,
+            recovery=run.recovery,
+            codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
+            decisions=run.inventory.decisions.flags,
+            never_written=diagnosis.never_written,
+            has_alarm=survey.has_alarm(NOSPACE) or survey.has_alarm(CORRUPT),
+            past_no_return=bool(plan_rollback(survey).problems),
+        )
+    )

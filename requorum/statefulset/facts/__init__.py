@@ -1,0 +1,1 @@
+"""What is known about a StatefulSet, as values. No I/O."""

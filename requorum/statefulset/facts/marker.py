@@ -1,0 +1,111 @@
+"""The annotations in which the StatefulSet records a recovery. The field names are a stored format."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from typing import Literal
+
+from requorum.audit.decoding import decode
+from requorum.remote import RemoteError
+from requorum.statefulset.facts.objects import Workload
+
+MARKER = "requorum/recovery"
+LAST_RESTORE = "requorum/restored"
+"""Outlasts a restore, so that repeating its command does not take the cluster back again."""
+PLAIN_RESTORE = "restore of"
+"""Begins the request of a rebuild that uses none of the volumes' data."""
+
+Stage = Literal["stopping", "installing", "starting", "aborting"]
+"""How far a rebuild has come. From `installing` on, no volume has its old data in place."""
+
+
+@dataclass(frozen=True)
+class Restored:
+    """What every restored member must have."""
+
+    cluster_id: str
+    revision: int
+    """The first revision, after any bump."""
+    key_count: int
+    hashes: tuple[int, ...]
+    """What `endpoint hashkv` may report for that revision."""
+    keys_digest: str
+    size: int
+    bump: int
+
+
+@dataclass(frozen=True)
+class Rebuild:
+    """A new cluster that is restored into the volumes."""
+
+    name: str
+    """The run that began it. The cluster token and the directory on each volume are named after it."""
+    pods: tuple[str, ...]
+    """The pods that start from the snapshot."""
+    sources: tuple[str, ...] = ()
+    """The pods whose data is salvaged."""
+    discarded: tuple[str, ...] = ()
+    """The pods that have another history."""
+    request: str = ""
+    """Identifies the snapshot and the revision that the operator has asked for; empty for a plain salvage."""
+    loss: str = ""
+    stage: Stage = "stopping"
+    holders: tuple[str, ...] = ()
+    """The UIDs of the maintenance pods that held the members' names when the installation began."""
+    restored: Restored | None = None
+    """Set before anything is written to a volume."""
+
+    @property
+    def token(self) -> str:
+        return f"requorum-{self.name}"
+
+
+@dataclass(frozen=True)
+class Replacement:
+    pod: str
+    reason: str
+    old_id: str = ""
+    discards_writes: bool = False
+    """Its data may have writes that the cluster lacks."""
+
+
+@dataclass(frozen=True)
+class Marker:
+    """An unfinished recovery."""
+
+    recovery: str
+    operator: str
+    size: int
+    """The number of members."""
+    replicas: int
+    """The StatefulSet's replicas before the recovery."""
+    deleted_claims: bool = False
+    """It had `whenScaled: Delete` before the recovery."""
+    plan: str = ""
+    replacements: tuple[Replacement, ...] = ()
+    rebuild: Rebuild | None = None
+    is_past_no_return: bool = False
+
+    def text(self) -> str:
+        return json.dumps(asdict(self), separators=(",", ":"))
+
+
+def parse_marker(workload: Workload) -> Marker | None:
+    """Return the StatefulSet's marker, if it has one. Raises RemoteError if it is malformed."""
+    if MARKER not in workload.annotations:
+        return None
+    try:
+        return decode(Marker, json.loads(workload.annotations[MARKER]))
+    except ValueError as error:
+        raise RemoteError(
+            str(workload.target),
+            expected=f"a marker of Requorum in the annotation {MARKER}",
+            found=str(error),
+            advice="Use the version of Requorum that began the recovery. If the annotation was edited, undo that.",
+        ) from None
+
+
+def describe_restore(request: str, cluster_id: str) -> str:
+    """Return the value of `LAST_RESTORE`, without the revision at its end."""
+    return f"{request} as cluster {cluster_id}"

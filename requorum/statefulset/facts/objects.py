@@ -1,0 +1,238 @@
+"""Read the StatefulSet, its pods and its claims from what the API server returns."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from requorum.inventory.statefulset import Target
+from requorum.statefulset.facts.settings import Json, Settings, read_settings
+
+OWNER_LABEL = "requorum/statefulset"
+"""Marks Requorum's own pods. Its value is the name of the StatefulSet."""
+PURPOSE_LABEL = "requorum/purpose"
+CONTAINER = "requorum"
+"""The container in those pods. No member has one of this name, so a script for it cannot reach a running etcd."""
+ABSENT_DIGEST = "sha256:" + "0" * 64
+"""No image has this digest. A pod that is given it stays where it is, but runs no etcd."""
+PULL_FAILURES = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+REVISION_LABEL = "controller-revision-hash"
+
+
+def find_etcd_container(spec: Json) -> Json:
+    """Return the container of a pod that most looks like etcd's."""
+
+    def likeness(container: Json) -> tuple[bool, bool, bool]:
+        has_data_dir = bool(re.search("data.dir", json.dumps(container), re.IGNORECASE))
+        return container["name"] == "etcd", has_data_dir, "etcd" in container["image"]
+
+    containers: list[Json] = spec["containers"]
+    return max(containers, key=likeness)
+
+
+@dataclass(frozen=True)
+class KubernetesObject:
+    manifest: Json = field(repr=False)
+
+    @property
+    def name(self) -> str:
+        return str(self.manifest["metadata"]["name"])
+
+    @property
+    def uid(self) -> str:
+        return str(self.manifest["metadata"]["uid"])
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return dict(self.manifest["metadata"].get("labels", {}))
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        return dict(self.manifest["metadata"].get("annotations", {}))
+
+    @property
+    def owners(self) -> list[Json]:
+        return list(self.manifest["metadata"].get("ownerReferences", ()))
+
+    @property
+    def is_terminating(self) -> bool:
+        return "deletionTimestamp" in self.manifest["metadata"]
+
+    @property
+    def spec(self) -> Json:
+        return dict(self.manifest["spec"])
+
+    @property
+    def status(self) -> Json:
+        return dict(self.manifest.get("status", {}))
+
+    @property
+    def phase(self) -> str:
+        return str(self.status.get("phase", ""))
+
+
+class Claim(KubernetesObject):
+    @property
+    def is_owned_by_pod(self) -> bool:
+        """Kubernetes deletes the claim together with that pod."""
+        return any(owner["kind"] == "Pod" for owner in self.owners)
+
+
+class Holdup(NamedTuple):
+    """Why a container does not run, as the kubelet or the scheduler reports it."""
+
+    reason: str = ""
+    message: str = ""
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, self)).rstrip(". ")
+
+
+class Pod(KubernetesObject):
+    @property
+    def container(self) -> Json:
+        return find_etcd_container(self.spec)
+
+    @property
+    def node(self) -> str:
+        return str(self.spec.get("nodeName", ""))
+
+    @property
+    def address(self) -> str:
+        return str(self.status.get("podIP", ""))
+
+    @property
+    def is_ours(self) -> bool:
+        return OWNER_LABEL in self.labels
+
+    @property
+    def is_parked(self) -> bool:
+        """Requorum has given it an image that does not exist."""
+        return str(self.container["image"]).endswith(ABSENT_DIGEST)
+
+    @property
+    def has_ended(self) -> bool:
+        return self.phase in ("Succeeded", "Failed")
+
+    @property
+    def is_running(self) -> bool:
+        """The container runs, which says nothing about etcd."""
+        return "running" in self._container_status.get("state", {})
+
+    @property
+    def restarts(self) -> int:
+        return int(self._container_status.get("restartCount", 0))
+
+    @property
+    def last_exit(self) -> Json:
+        """The kubelet's record of how the container last ended; empty if it never has."""
+        for moment in ("state", "lastState"):
+            if terminated := self._container_status.get(moment, {}).get("terminated"):
+                return dict(terminated)
+        return {}
+
+    @property
+    def holdup(self) -> Holdup:
+        for condition in self.status.get("conditions", ()):
+            if condition["type"] == "PodScheduled" and condition["status"] == "False":
+                return Holdup("Unschedulable", condition.get("message", ""))
+        for status in (*self.status.get("initContainerStatuses", ()), self._container_status):
+            state = status.get("state", {})
+            details = state.get("waiting") or state.get("terminated")
+            if details and details.get("exitCode") != 0:
+                return Holdup(details.get("reason", ""), details.get("message", ""))
+        return Holdup(self.status.get("reason", ""), self.status.get("message", ""))
+
+    @property
+    def _container_status(self) -> Json:
+        for status in self.status.get("containerStatuses", ()):
+            if status["name"] == self.container["name"]:
+                return dict(status)
+        return {}
+
+
+@dataclass(frozen=True)
+class Storage:
+    """The mount that contains one of etcd's directories."""
+
+    path: str = ""
+    volume: str = ""
+    claim: str = ""
+    """Empty if the directory is not on a claim."""
+
+
+@dataclass(frozen=True)
+class Workload(KubernetesObject):
+    """The StatefulSet."""
+
+    target: Target
+
+    @property
+    def replicas(self) -> int:
+        return int(self.spec.get("replicas", 1))
+
+    @property
+    def pod_spec(self) -> Json:
+        return dict(self.spec["template"]["spec"])
+
+    @property
+    def container(self) -> Json:
+        return find_etcd_container(self.pod_spec)
+
+    @property
+    def revision(self) -> str:
+        """The revision of the present pod template."""
+        return str(self.status.get("updateRevision", ""))
+
+    @property
+    def deletes_claims_when_scaled(self) -> bool:
+        return bool(self.spec.get("persistentVolumeClaimRetentionPolicy", {}).get("whenScaled") == "Delete")
+
+    def pod_names(self, count: int) -> tuple[str, ...]:
+        first = self.spec.get("ordinals", {}).get("start", 0)
+        return tuple(f"{self.name}-{ordinal}" for ordinal in range(first, first + count))
+
+    @property
+    def initial_size(self) -> int:
+        """How many of the pods `initial-cluster` lists."""
+        [first] = self.pod_names(1)
+        listed = self.settings(first).initial_cluster
+        return sum(self.settings(name).name in listed for name in self.pod_names(len(listed)))
+
+    def settings(self, name: str, pod: Pod | None = None) -> Settings:
+        """Return the settings that the template gives a member or, with `pod`, those that it has now."""
+        fields = {"metadata.name": name, "metadata.namespace": self.target.namespace}
+        if pod is None:
+            return read_settings(self.container, fields, self.target.settings)
+        fields["status.podIP"] = pod.address
+        return read_settings(pod.container, fields, self.target.settings)
+
+    def volumes(self, name: str) -> dict[str, Json]:
+        """Return the volumes of a member's pod, including its claims."""
+        volumes = {volume["name"]: volume for volume in self.pod_spec.get("volumes", ())}
+        for template in self.spec.get("volumeClaimTemplates", ()):
+            volume = template["metadata"]["name"]
+            volumes[volume] = {"name": volume, "persistentVolumeClaim": {"claimName": f"{volume}-{name}"}}
+        return volumes
+
+    def data_storage(self, name: str) -> Storage:
+        return self._storage_of(name, self.settings(name).data_dir)
+
+    def wal_storage(self, name: str) -> Storage:
+        settings = self.settings(name)
+        return self._storage_of(name, settings.wal_dir or settings.data_dir)
+
+    def claim_names(self, name: str) -> list[str]:
+        """Return the claims that have a member's data."""
+        return sorted({self.data_storage(name).claim, self.wal_storage(name).claim} - {""})
+
+    def _storage_of(self, name: str, directory: str) -> Storage:
+        mounts = sorted(self.container.get("volumeMounts", ()), key=lambda mount: -len(mount["mountPath"]))
+        for mount in mounts:
+            if PurePosixPath(directory).is_relative_to(mount["mountPath"]):
+                source = self.volumes(name).get(mount["name"], {}).get("persistentVolumeClaim", {})
+                return Storage(mount["mountPath"].rstrip("/"), mount["name"], source.get("claimName", ""))
+        return Storage()

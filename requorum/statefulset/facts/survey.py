@@ -1,0 +1,122 @@
+"""What Kubernetes and the running members report. Readiness is left out, because a Ready pod may serve other data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from requorum.etcd.storage.backend import DbMember
+from requorum.facts.state.api import Member, MemberList, Status
+from requorum.inventory.statefulset import Target
+from requorum.statefulset.facts.log import ContainerLog
+from requorum.statefulset.facts.marker import Marker, Rebuild, Replacement
+from requorum.statefulset.facts.objects import Claim, Pod, Workload
+from requorum.statefulset.facts.settings import Settings
+
+
+class Fingerprint(NamedTuple):
+    """A member's data at a common revision. Members of one history have the same fingerprint."""
+
+    cluster_id: int
+    revision: int
+    hash: int
+
+
+@dataclass(frozen=True)
+class Replica:
+    """One of the StatefulSet's ordinals."""
+
+    name: str
+    settings: Settings
+    """Those of the template, with which it would start."""
+    pod: Pod | None = None
+    """The member's own pod."""
+    holder: Pod | None = None
+    """A maintenance pod that has its name instead."""
+    claims: Mapping[str, Claim | None] = field(default_factory=dict)
+    status: Status | None = None
+    members: MemberList | None = None
+    """Set if it has served a linearizable read."""
+    revision: int = 0
+    fingerprint: Fingerprint | None = None
+    error: str = ""
+    """Why etcdctl has failed in its pod."""
+    node_error: str = ""
+    """Why the API server cannot reach its node."""
+    log: ContainerLog = field(default_factory=ContainerLog)
+
+    @property
+    def is_serving(self) -> bool:
+        return self.members is not None
+
+    @property
+    def is_running(self) -> bool:
+        return self.pod is not None and self.pod.is_running
+
+    @property
+    def has_volume(self) -> bool:
+        return all(claim is not None and claim.phase == "Bound" for claim in self.claims.values())
+
+    def has_alarm(self, kind: str) -> bool:
+        return self.status is not None and any(kind in error for error in self.status.errors)
+
+    def is_listed_as(self, member: Member | DbMember) -> bool:
+        """Return whether an entry of a member list is meant for this pod."""
+        if member.name and member.name == self.settings.name:
+            return True
+        return any(url in self.settings.peer_urls or f"//{self.name}." in url for url in member.peer_urls)
+
+
+@dataclass(frozen=True)
+class Survey:
+    workload: Workload
+    replicas: Mapping[str, Replica]
+    marker: Marker | None = None
+    dns_error: str = ""
+    """Why one running pod cannot resolve the name of another."""
+
+    @property
+    def target(self) -> Target:
+        return self.workload.target
+
+    @property
+    def rebuild(self) -> Rebuild | None:
+        """The rebuild that an earlier run has begun."""
+        return self.marker.rebuild if self.marker else None
+
+    @property
+    def replacements(self) -> tuple[Replacement, ...]:
+        """The replacements that an earlier run has begun."""
+        return self.marker.replacements if self.marker else ()
+
+    @property
+    def serving(self) -> list[Replica]:
+        return [replica for replica in self.replicas.values() if replica.is_serving]
+
+    @property
+    def failed(self) -> list[Replica]:
+        return [replica for replica in self.replicas.values() if not replica.is_serving]
+
+    @property
+    def histories(self) -> list[list[Replica]]:
+        """The serving members, grouped by their data. The largest group is first."""
+        groups: dict[Fingerprint | None, list[Replica]] = {}
+        for replica in self.serving:
+            groups.setdefault(replica.fingerprint, []).append(replica)
+        return sorted(groups.values(), key=len, reverse=True)
+
+    @property
+    def members(self) -> MemberList:
+        """The member list of the largest serving group; an empty one without quorum."""
+        for history in self.histories:
+            if history[0].members:
+                return history[0].members
+        return MemberList(0, ())
+
+    def has_alarm(self, kind: str) -> bool:
+        return any(replica.has_alarm(kind) for replica in self.serving)
+
+
+def names_of(replicas: Iterable[Replica]) -> tuple[str, ...]:
+    return tuple(replica.name for replica in replicas)

@@ -1,0 +1,168 @@
+"""The fixtures `host` and `statefulset` of a StatefulSet's steps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from requorum import progress
+from requorum.facts.shell import PROBE
+from requorum.problems import Problem
+from requorum.remote.testinfra import TestinfraHost
+from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
+from requorum.statefulset.access.permissions import check_permissions
+from requorum.statefulset.access.pods import START_SECONDS, TOOLS_ADVICE
+from requorum.statefulset.access.session import MemberShell
+from requorum.statefulset.facts.marker import Marker, parse_marker
+from requorum.statefulset.operations import Operations
+from requorum.statefulset.procedure import describe_lost_majority
+from requorum.statefulset.rules.abort import plan_rollback
+from requorum.statefulset.rules.causes import explain_failure
+from requorum.statefulset.rules.diagnose import find_faults
+from requorum.statefulset.rules.members import check_served_data
+from requorum.statefulset.rules.traps import (
+    check_owner,
+    check_scaling,
+    check_settings,
+    check_start_without_quorum,
+    check_storage,
+    check_version,
+    describe_removal_hook,
+)
+from requorum.statefulset.run import StatefulSetRun
+from requorum.threads import map_concurrently
+
+
+class PodHost(TestinfraHost):
+    """A testinfra host for the pod that has a member's name. During a rebuild, that is its maintenance pod.
+
+    Example:
+        assert host.file("/data/member").is_directory
+    """
+
+    def __init__(self, run: StatefulSetRun, name: str) -> None:
+        super().__init__(MemberShell(run.session, name))
+        self.name = name
+
+    def __repr__(self) -> str:
+        return self.name
+
+
+class StatefulSet:
+    """The run's StatefulSet. `survey` and `work` are from the start of the run, and the methods read the present state."""
+
+    def __init__(self, run: StatefulSetRun) -> None:
+        self.run = run
+        self.survey = run.survey
+        self.work = run.work
+        self.operations = Operations(run)
+        self._session = run.session
+        self._workload = run.survey.workload
+
+    @property
+    def start_seconds(self) -> float:
+        """How long a member may take to start and to load its data."""
+        return progress.seconds_for(self.run.database_size, base=START_SECONDS)
+
+    def faults(self, member: str = "") -> list[Problem]:
+        """Return what the survey has found wrong with a member or, without one, with the cluster as a whole."""
+        return [problem for problem in find_faults(self.survey) if problem.host == member]
+
+    def check_recoverable(self) -> list[Problem]:
+        """Return what would refuse a rebuild, as far as that shows without creating a pod."""
+        survey = self.survey
+        problems = check_permissions(survey.target, self.run.missing_permissions)
+        problems += list(check_settings(survey)) or check_storage(survey, survey.replicas.values())
+        problems += [*check_owner(self._workload), *check_start_without_quorum(survey), *check_scaling(self._workload)]
+        for replica in survey.serving[:1]:
+            problems += check_version(replica.name, replica.status.version if replica.status else "")
+            if replica.pod and not survey.target.tools_image and not self._session.surveyor.has_shell(replica.pod):
+                problems.append(Problem("programs-missing", "", "etcd's image has no shell.", TOOLS_ADVICE))
+        return problems
+
+    def advice(self) -> list[str]:
+        """Return what the operator should do once the cluster is recovered."""
+        bump = self.run.bump
+        restarts = bump.result if bump and bump.clients_to_restart else ""
+        return [describe_lost_majority(self.run), restarts, describe_removal_hook(self._workload)]
+
+    def marker(self) -> Marker | None:
+        return parse_marker(self._session.kubectl.workload())
+
+    def stage(self) -> str:
+        """Return how far the marker says that a rebuild has come."""
+        rebuild = self._session.marker().rebuild
+        return rebuild.stage if rebuild else ""
+
+    def unfenced(self, members: Iterable[str]) -> list[str]:
+        """Return those of some members that Requorum does not keep from running."""
+        pods = self._session.pods()
+        fenced = {name for name, pod in pods.items() if (pod.is_ours or pod.is_parked) and not pod.is_terminating}
+        return [name for name in members if name not in fenced]
+
+    def endangered_claims(self) -> list[str]:
+        """Return the members' claims that would be deleted together with their pods."""
+        own = {name for replica in self.survey.replicas.values() for name in replica.claims}
+        claims = self._session.kubectl.claims()
+        return [
+            name for name, claim in claims.items() if name in own and (claim.is_owned_by_pod or claim.is_terminating)
+        ]
+
+    def check_serving(self, members: Sequence[str]) -> list[Problem]:
+        """Return a problem for each of these members that does not serve a linearizable read."""
+        pods = self._session.pods()
+
+        def check(name: str) -> Problem | None:
+            pod = pods.get(name)
+            found = f"Its container does not run. {pod.holdup if pod else ''}"
+            if pod and pod.is_running:
+                try:
+                    self._session.surveyor.etcdctl(self._workload, pod).revision()
+                    return None
+                except EtcdctlError as error:
+                    found = error.found
+            return Problem(
+                "member-not-serving", name, found, "Run the same command again. Its survey looks for the cause."
+            )
+
+        return list(filter(None, map_concurrently(check, members)))
+
+    def check_agreement(self, members: Sequence[str]) -> list[Problem]:
+        """Return what keeps these members from serving the same data."""
+        survey = self._session.surveyor.survey(skipped=set(self.survey.replicas) - set(members))
+        failed = [explain_failure(survey, replica) for replica in survey.failed if replica.name in members]
+        return [*failed, *check_served_data(survey)]
+
+    def unremoved(self) -> list[str]:
+        """Return the IDs of the members that should have left the member list, and have not."""
+        replaced = [self.survey.replicas[name] for name in self.work.replaced]
+        remaining = []
+        for member in self._etcdctl(self.work.kept[0]).members().members:
+            if member.id in self.work.removals or any(replica.is_listed_as(member) for replica in replaced):
+                remaining.append(member.hex_id)
+        return remaining
+
+    def over_quota(self) -> list[str]:
+        """Return the kept members whose database would raise the NOSPACE alarm again."""
+        members = [self._etcdctl(name) for name in self.work.kept]
+        return [member.pod.name for member in members if member.status().db_bytes >= member.settings.quota]
+
+    def alarms(self) -> list[str]:
+        return list(self._etcdctl(self.work.kept[0]).status().errors)
+
+    def accepts_write(self) -> bool:
+        """Write a test key, and delete it again."""
+        etcdctl = self._etcdctl(self.work.kept[0])
+        etcdctl.run("put", PROBE, self.run.name)
+        return etcdctl.run("del", PROBE).strip() == "1"
+
+    @property
+    def was_writable(self) -> bool:
+        """Clients could write before this run, and it has not stopped them."""
+        has_alarm = self.work.frees_space or self.work.disarms_corrupt
+        return bool(self.survey.serving) and not self.work.stops_all and not has_alarm
+
+    def check_rollback(self) -> Sequence[Problem]:
+        return plan_rollback(self._session.surveyor.survey(skipped=self.survey.replicas)).problems
+
+    def _etcdctl(self, member: str) -> Etcdctl:
+        return self._session.etcdctl(self._workload, member)

@@ -1,0 +1,171 @@
+"""Put a run on a StatefulSet into words, for the confirmation, the plan and the outcome."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+
+from requorum import invocation
+from requorum.audit import plan_file
+from requorum.audit.journal.records import Record, RepairFound, SnapshotGiven
+from requorum.audit.report import terms
+from requorum.audit.report.terms import Terms
+from requorum.audit.text import plural
+from requorum.diagnosis.rollback import RollbackPlan
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.diagnosis.wording import lines
+from requorum.etcd.snapshot import LATEST
+from requorum.etcd.storage.membership import quorum_of
+from requorum.plugin.plans.basis import REJOINS
+from requorum.procedures.description import Description, Item
+from requorum.procedures.repair import REPAIR_ROLE
+from requorum.statefulset.rules.abort import plan_rollback
+from requorum.statefulset.rules.traps import describe_gitops
+from requorum.statefulset.run import StatefulSetRun
+
+
+class Recovery(Description[StatefulSetRun]):
+    @property
+    def terms(self) -> Terms:
+        if self.run.work.rebuild:
+            return terms.REPLAY
+        return terms.REPAIR if self.run.surveyed and self.run.surveyed.serving else terms.RECOVERY
+
+    def inputs(self) -> Iterator[Item]:
+        target = self.run.inventory.target
+        yield "target", f"The StatefulSet {target}, in the context {target.context}."
+
+    def records(self) -> Iterator[Record]:
+        work = self.run.work
+        bump = self.run.bump.amount if self.run.bump else 0
+        if forecast := work.forecast:
+            snapshot = SnapshotGiven(
+                forecast.source, forecast.sha256, forecast.revision, True, bump, keys=forecast.key_count
+            )
+            yield replace(snapshot, notes=forecast.notes, to_revision="" if forecast.sha256 else LATEST)
+        elif work.rebuild and (restored := work.rebuild.restored):
+            source = f"the snapshot of run {work.rebuild.name}"
+            yield SnapshotGiven(source, "", restored.revision - bump, True, bump, keys=restored.key_count)
+        elif work.repairs or work.start:
+            steps = ("test_remove_old_members", "test_free_space")
+            is_alone = bool(self.run.survey.serving)
+            yield RepairFound(
+                "statefulset", "Repair the StatefulSet's members", work.restarted or work.kept, is_alone, steps
+            )
+
+    def consequences(self) -> Iterator[Item]:
+        work = self.run.work
+        survey = self.run.survey
+        if work.stops_all:
+            yield from self._describe_rebuild()
+        elif work.start:
+            yield "Start", f"{', '.join(work.start)}, in new pods and with the present data."
+        if work.start and survey.workload.replicas != len(survey.replicas):
+            yield "Scale", f"The StatefulSet goes from {survey.workload.replicas} to {len(survey.replicas)} replicas."
+        if work.repairs and not work.forecast:
+            yield "Back up", "A snapshot is saved on this machine and verified, before any data or member is changed."
+        if work.removals:
+            yield "Remove", f"The lost members {', '.join(f'{member_id:x}' for member_id in work.removals)}."
+        if work.frees_space:
+            yield "Compact", "All old revisions are dropped, and one member at a time is defragmented."
+        if work.frees_space or work.disarms_corrupt:
+            yield "Disarm", "The alarm that blocks writes."
+        for replacement in work.replacements:
+            yield "Replace", f"{replacement.pod}. {replacement.reason}"
+        if work.replacements:
+            yield "Join", "One pod at a time joins as a new member. Its old files are moved aside on its own volume."
+        if work.lost:
+            yield "Left out", lines(f"{', '.join(work.lost)}.", describe_lost_majority(self.run))
+        if work.start and (gitops := describe_gitops(survey.workload)):
+            yield "Warning", gitops
+        yield "Data loss", self.run.current_diagnosis.loss
+
+    def _describe_rebuild(self) -> Iterator[Item]:
+        pods = ", ".join(self.run.rebuild.pods)
+        yield "Stop", "Every member. The StatefulSet is scaled to 0, and maintenance pods hold the members' names."
+        if self.run.survey.workload.deletes_claims_when_scaled:
+            yield "Claims", "`whenScaled` is set to Retain until the recovery ends."
+        if forecast := self.run.work.forecast:
+            contents = f"{plural(forecast.key_count, 'key')} at revision {forecast.revision}"
+            yield "Back up", "Every volume is copied to this machine. Its old files also stay on it, moved aside."
+            yield "Restore", f"{pods}, as a new cluster from {forecast.source}: {contents}."
+        else:
+            yield "Restore", f"{pods}, from the snapshot that an earlier run has put on the volumes."
+        if self.run.bump:
+            yield "Revision", self.run.bump.announcement
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        work = self.run.work
+        if plan_rollback(self.run.survey).problems:
+            yield "", "The point of no return has passed."
+        elif work.rebuild:
+            yield "", f"{invocation.name('abort')} can roll this back until the restored cluster starts."
+        elif work.repairs:
+            yield (
+                "",
+                f"{invocation.name('abort')} can roll this back until a member is removed or the data is compacted.",
+            )
+
+    def results(self) -> Iterator[Item]:
+        work = self.run.work
+        if names := work.rebuild.pods if work.rebuild else work.replaced:
+            mount = self.run.survey.workload.data_storage(names[0]).path
+            yield "old files", f"They stay in {mount}/requorum-* on the volume of {', '.join(names)}."
+
+    def plan_roles(self) -> Mapping[str, Collection[str]]:
+        work = self.run.work
+        return {
+            "restored": work.rebuild.pods if work.rebuild else (),
+            "member": work.kept,
+            REJOINS: work.replaced,
+            f"{REPAIR_ROLE}quota": work.kept if work.frees_space else (),
+            "stays out": work.lost,
+        }
+
+    def placeholders(self) -> Iterator[tuple[str, str]]:
+        yield self.run.name, plan_file.RECOVERY
+
+
+def describe_lost_majority(run: StatefulSetRun) -> str:
+    """Return a warning if the members that a rebuild leaves out could form a quorum of their own."""
+    lost = run.work.lost
+    if run.work.rebuild is None or len(lost) < quorum_of(len(run.survey.replicas)):
+        return ""
+    return (
+        f"Requorum cannot fence {', '.join(lost)}, and together they would serve as a second cluster. "
+        "Bring back only one at a time, and run the recovery again after each."
+    )
+
+
+class Rollback(Description[StatefulSetRun]):
+    @property
+    def _plan(self) -> RollbackPlan:
+        return self.run.diagnosis.plan(RollbackPlan) if self.run.diagnosis else RollbackPlan()
+
+    @property
+    def terms(self) -> Terms:
+        return terms.RECOVERY.rolled_back()
+
+    @property
+    def refusal(self) -> RollbackPlan:
+        return self._plan
+
+    def heading(self) -> str:
+        return f"This run will roll back recovery {self._plan.recovery} of cluster {self.run.inventory.cluster}."
+
+    def consequences(self) -> Iterator[Item]:
+        yield "Undo", lines(*self._plan.actions)
+
+    def exceptions(self) -> list[Item]:
+        return [("Not undone", text) for text in self._plan.left]
+
+    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
+        yield "", "Whatever was wrong with the cluster before the recovery will be wrong again."
+
+    def selects(self, when: Collection[Verdict]) -> bool:
+        return not when
+
+    def ending(self) -> tuple[str, list[str]]:
+        if not self._plan.hosts:
+            return "aborted", ["There is nothing to roll back.", "Nothing was changed."]
+        return "aborted", ["Every volume has its own data, and Requorum's pods are gone.", *self._plan.left]

@@ -1,0 +1,103 @@
+"""Make the snapshot from the stopped volumes, and compare the restored members with it."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from itertools import combinations
+
+from requorum.backups.snapshot_file import SnapshotError
+from requorum.etcd.identity import initial_cluster_id, initial_member_id
+from requorum.facts.host import MissingFactError
+from requorum.plugin.steps.step import note
+from requorum.problems import Problem
+from requorum.remote import temp_directory
+from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.data.copies import Copies
+from requorum.statefulset.data.sandbox import PodSandbox
+from requorum.statefulset.data.snapshot import Ingredients, describe_restored, digest_keys
+from requorum.statefulset.facts.marker import Restored
+from requorum.statefulset.rules.members import ask_for_survivor
+from requorum.statefulset.rules.outage import check_accepted, check_no_greater_loss
+from requorum.statefulset.rules.work import Forecast
+from requorum.statefulset.run import StatefulSetRun
+
+
+class StoppedVolumes:
+    """The copies that a rebuild has fetched after it stopped the members. Close it afterwards."""
+
+    def __init__(self, run: StatefulSetRun) -> None:
+        self._run = run
+        self._copies = Copies(run.backup_folder)
+
+    def close(self) -> None:
+        self._copies.close()
+
+    def check_loss(self) -> list[Problem]:
+        """Return a problem if they lose more than was confirmed. Clients may have written until the members stopped."""
+        run = self._run
+        if run.work.forecast is None or not run.changes:
+            return [Problem("verdict-changed", "", "The stopped volumes have not been fetched.")]
+        try:
+            forecast = self._forecast
+        except SnapshotError as error:
+            return [error.problem]
+        problems = check_no_greater_loss(run.work.forecast, forecast, was_serving=bool(run.survey.serving))
+        volumes = self._ingredients.volumes
+        if not forecast.sha256 and any(
+            self._copies.shares_history(*pair) is False for pair in combinations(volumes, 2)
+        ):
+            revisions = {name: volume.highest_revision for name, volume in volumes.items()}
+            problems.append(ask_for_survivor("The stopped volumes have different histories.", revisions))
+        return problems or list(check_accepted(forecast, run.inventory.decisions))
+
+    def make_snapshot(self, shell: PodShell) -> Restored:
+        """Write the run's snapshot, with a sandbox in this pod. Raises SnapshotError, OutputError and RemoteError."""
+        run = self._run
+        snapshot = self._ingredients.write(PodSandbox(shell, run.version), self._forecast, run.snapshot_path)
+        peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
+        cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
+        return describe_restored(snapshot, run.bump.amount if run.bump else 0, cluster_id)
+
+    @cached_property
+    def _ingredients(self) -> Ingredients:
+        run = self._run
+        volumes = {name: self._copies.inspect(name) for name in run.rebuild.pods if name not in run.rebuild.discarded}
+        written = {name: volume for name, volume in volumes.items() if volume.has_writes}
+        return Ingredients(
+            self._copies, written, run.given, run.request.to_revision, run.inventory.decisions, run.version
+        )
+
+    @cached_property
+    def _forecast(self) -> Forecast:
+        return self._ingredients.forecast(is_serving=False)
+
+
+def read_restored(run: StatefulSetRun) -> Restored:
+    """Return what the marker says about the snapshot."""
+    rebuild = run.session.marker().rebuild
+    if rebuild is None or rebuild.restored is None:
+        raise MissingFactError(str(run.inventory.target), "a marker that describes the snapshot", "another marker")
+    return rebuild.restored
+
+
+def compare_with_snapshot(run: StatefulSetRun, member: str) -> list[Problem]:
+    """Return a problem unless a member has the snapshot's keys, and note the result. Raises RemoteError."""
+    restored = read_restored(run)
+    workload = run.survey.workload
+    etcdctl = run.session.etcdctl(workload, member)
+    status = etcdctl.status()
+    is_same = f"{status.cluster_id:x}" == restored.cluster_id and status.revision >= restored.revision
+    # After some compactions, etcd's hash differs although the keys do not.
+    if is_same and etcdctl.hash(restored.revision, restored.size) not in restored.hashes:
+        with temp_directory() as work:
+            digest = digest_keys(run.session.fetch_snapshot(workload, member, work), restored.revision)
+        if not digest:
+            note("Its history has been compacted since the restore, so its keys could not be compared.")
+            return []
+        is_same = digest == restored.keys_digest
+    if is_same:
+        note(f"The snapshot's {restored.key_count} keys are there, with the same values and revisions.")
+        return []
+    summary = f"It does not have the snapshot's keys at revision {restored.revision} of cluster {restored.cluster_id}."
+    remedy = "Check whether the pod's start script has replaced the data. The old files are still on the volumes."
+    return [Problem("member-differs-from-snapshot", member, summary, remedy)]

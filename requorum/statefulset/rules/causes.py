@@ -1,0 +1,200 @@
+"""Explain why a member is down.
+
+Invariant: a member is replaced only for a fault in its data or its membership. A cause outside etcd comes first, because
+a new member would meet it too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from requorum import invocation
+from requorum.audit.text import plural, size
+from requorum.diagnosis.preflight.space import SEGMENT
+from requorum.diagnosis.wording import command, lines, member_name
+from requorum.facts.machine.disk import Room
+from requorum.facts.state.api import MemberList, denial_in
+from requorum.inventory.statefulset import Target
+from requorum.problems import Evidence, Problem
+from requorum.statefulset.access.etcdctl import NO_SHELL
+from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.volume import Volume
+
+MOUNT_OBSTACLES = ("node-unreachable", "claim-pending", "volume-not-mounted")
+"""The problems for which a member can be declared lost."""
+LASTING = ("image-pull-failed", "pod-out-of-memory", "claim-being-deleted", "node-unreachable")
+"""The problems that a short wait does not resolve."""
+_STOP_CODES = (137, 143)
+
+
+def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
+    """Return what keeps Kubernetes from running a member's container, whatever its data is."""
+    pod = replica.pod
+    if pod and replica.node_error:
+        summary = f"Its node {pod.node} is unreachable: {replica.node_error}"
+        remedy = "Bring the node back. Do not force the deletion of the pod, because its etcd may still be running."
+        return Problem("node-unreachable", replica.name, summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
+    if problem := _find_claim_cause(survey.target, replica):
+        return problem
+    if pod is None or needs_new_pod(survey, replica):
+        return None
+
+    holdup = pod.holdup
+    describe = survey.target.command("describe", "pod", pod.name)
+    if holdup.reason in PULL_FAILURES:
+        summary = f"An image of its pod cannot be pulled. {holdup}."
+        remedy = "Correct the image or its pull secret in the StatefulSet, and rerun."
+        return Problem("image-pull-failed", replica.name, summary, remedy)
+    if pod.last_exit.get("reason") == "OOMKilled" and replica.status is None:
+        limit = pod.container.get("resources", {}).get("limits", {}).get("memory", "not set")
+        summary = f"Its container was OOMKilled. Its memory limit is {limit}."
+        return Problem(
+            "pod-out-of-memory", replica.name, summary, "Give etcd more memory in the StatefulSet, and rerun."
+        )
+    if holdup.reason in ("Unschedulable", "ContainerCreating"):
+        return not_mounted(replica.name, f"Its pod has not started. {holdup}.", lines("Its events say why:", describe))
+    if not pod.is_running and (not pod.last_exit or holdup.reason.startswith("CreateContainer")):
+        summary = f"The container of etcd has not started. {str(holdup) or pod.phase}."
+        remedy = lines("Check its init containers, Secrets and ConfigMaps:", describe)
+        return Problem("pod-not-started", replica.name, summary, remedy)
+    return None
+
+
+def _find_claim_cause(target: Target, replica: Replica) -> Problem | None:
+    for name, claim in replica.claims.items():
+        if claim and claim.is_terminating:
+            return claim_being_deleted(replica.name, claim)
+        phase = claim.phase if claim else "missing"
+        # Without a pod, the claim is created and bound once the member starts.
+        if phase == "Lost" or (replica.pod and phase != "Bound"):
+            remedy = lines(
+                "Give the claim a volume, and rerun. For details, run:", target.command("describe", "pvc", name)
+            )
+            summary = f"Its claim {name} is {phase}."
+            return Problem("claim-pending", replica.name, summary, remedy, evidence=Evidence.MISSING_DATA)
+    return None
+
+
+def claim_being_deleted(name: str, claim: Claim) -> Problem:
+    summary = f"Its claim {claim.name} has been deleted, and exists only for as long as its pod does."
+    remedy = (
+        f"Do not delete the pod yet. Have an administrator set the reclaim policy of the volume "
+        f"{claim.spec.get('volumeName', '')} to Retain, and bind it to a new claim of the same name."
+    )
+    return Problem("claim-being-deleted", name, summary, remedy)
+
+
+def not_mounted(name: str, summary: str, remedy: str) -> Problem:
+    return Problem("volume-not-mounted", name, summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
+
+
+def needs_new_pod(survey: Survey, replica: Replica) -> bool:
+    """Return whether a member's pod is absent or out of date, so that its failures say nothing about the next one."""
+    pod = replica.pod
+    if pod is None or pod.is_parked or pod.is_terminating or pod.has_ended:
+        return True
+    return pod.labels.get(REVISION_LABEL) != survey.workload.revision and replica.status is None
+
+
+def find_full_volume(replica: Replica, room: Room | None) -> Problem | None:
+    """Return a problem if etcd has failed for lack of space, unless that space is known to be there now."""
+    if not replica.log.is_out_of_space or (room and room.has_space_for(SEGMENT)):
+        return None
+    summary = "Its volume is full, and etcd logs that no space is left."
+    if room:
+        summary += f" It has {size(room.free)} free."
+    remedy = f"Enlarge the claim {', '.join(replica.claims)}, and rerun. Do not delete any of etcd's files."
+    return Problem("volume-full", replica.name, summary, remedy)
+
+
+def check_dns(survey: Survey) -> list[Problem]:
+    if not survey.dns_error:
+        return []
+    summary = f"DNS does not resolve the name of a running pod: {survey.dns_error}"
+    remedy = (
+        f"Check the cluster's DNS, and that the headless Service {survey.workload.spec.get('serviceName', '')} exists "
+        "and has `publishNotReadyAddresses: true`. Then rerun."
+    )
+    return [Problem("dns-failed", "", summary, remedy)]
+
+
+def find_data_fault(replica: Replica, volume: Volume, cluster: MemberList, *, has_writes: bool) -> str:
+    """Return why a member cannot take part with its data, as a sentence; empty if it can.
+
+    `has_writes` says that the cluster has some. A volume without any may then have forgotten its votes.
+    """
+    if not volume.has_writes and (has_writes or not volume.member_id):
+        return "Its volume has no data."
+    if volume.damage:
+        return volume.damage[0]
+    if volume.cluster_id != cluster.cluster_id:
+        return f"Its data belongs to cluster {volume.cluster_id:x}, and not to {cluster.cluster_id:x}."
+    listed = next((member for member in cluster.members if member.id == volume.member_id), None)
+    if listed is None:
+        return f"Its member {volume.member_id:x} has been removed from the cluster."
+    if not replica.is_listed_as(listed):
+        return f"Its data belongs to the member {member_name(listed)}."
+    if listed.is_learner:
+        return "It is a learner that was never promoted."
+    if replica.log.crash:
+        return f"etcd exits because of its data: {replica.log.crash}"
+    return volume.leftover
+
+
+def explain_failure(survey: Survey, replica: Replica) -> Problem:
+    """Return what is known about a member that does not serve, although no fault was found in its data."""
+    pod = replica.pod
+    if pod is None or pod.is_parked:
+        summary = "Requorum has stopped it." if pod or replica.holder else "Its pod does not exist."
+        return Problem("member-stopped", replica.name, summary, advise_plan())
+    if probes := _find_killing_probes(replica):
+        summary = (
+            f"Its container was stopped by a signal, and has restarted {plural(pod.restarts, 'time')}. "
+            f"The kubelet does that when the {probes} probe fails."
+        )
+        remedy = lines(
+            "Correct the probe in the StatefulSet, or give it more time, and rerun. The pod's events show why it fails:",
+            survey.target.command("describe", "pod", pod.name),
+        )
+        return Problem("probe-kills-etcd", replica.name, summary, remedy)
+
+    quoted = map(command, replica.log.errors[-2:])
+    logs = survey.target.command("logs", pod.name, "-c", pod.container["name"])
+    remedy = lines("Correct what its log names, and rerun:", logs)
+    if not pod.is_running:
+        summary = lines(f"Its container exits with code {pod.last_exit.get('exitCode', 'unknown')}.", *quoted)
+        return Problem("member-exits", replica.name, summary, remedy)
+    answer = replica.error or "It has no leader."
+    summary = lines("Its container runs, but etcd does not serve.", command(answer.splitlines()[-1]), *quoted)
+    return Problem("member-not-serving", replica.name, summary, remedy)
+
+
+def _find_killing_probes(replica: Replica) -> str:
+    pod = replica.pod
+    if pod is None or not pod.restarts or replica.status is not None:
+        return ""
+    if pod.last_exit.get("exitCode") not in _STOP_CODES and not replica.log.was_signalled:
+        return ""
+    return " or ".join(kind for kind in ("startup", "liveness") if f"{kind}Probe" in pod.container)
+
+
+def advise_plan() -> str:
+    return lines("To see how this would be repaired, run:", command(invocation.command("plan")))
+
+
+def check_login(survey: Survey) -> Iterator[Problem]:
+    """Yield the members that could not be asked. They may be serving, so nothing can be concluded about the quorum."""
+    for replica in survey.failed:
+        if denial_in(replica.error) and not survey.serving:
+            summary = f"etcd refuses the login: {replica.error}"
+            remedy = "Give root's password or certificate under `etcd.auth` in the inventory."
+            yield Problem("auth-refused", replica.name, summary, remedy)
+        elif NO_SHELL in replica.error:
+            summary = "Its image has no shell, so a password can be used only from another pod. A check creates none."
+            remedy = "Set ETCDCTL_USER in the container from a Secret, or give a certificate under `etcd.auth`."
+            yield Problem("auth-enabled", replica.name, summary, remedy)
+        elif "executable file not found" in replica.error:
+            yield Problem(
+                "etcdctl-missing", replica.name, "Its image has no etcdctl in PATH.", "Use an image that has it."
+            )

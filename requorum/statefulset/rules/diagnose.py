@@ -1,0 +1,197 @@
+"""Give the verdict on a StatefulSet."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from requorum import invocation
+from requorum.audit.journal.records import Mode
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_room
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.loss import Loss
+from requorum.diagnosis.wording import Routine, command, lines
+from requorum.etcd.storage.membership import quorum_of
+from requorum.problems import Problem
+from requorum.procedures.outlook import Outlook, add_decisions
+from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
+from requorum.statefulset.facts.survey import Survey, names_of
+from requorum.statefulset.rules.causes import (
+    advise_plan,
+    check_dns,
+    check_login,
+    explain_failure,
+    find_full_volume,
+    find_pod_cause,
+)
+from requorum.statefulset.rules.members import check_served_data, check_strangers
+from requorum.statefulset.rules.outage import plan_outage
+from requorum.statefulset.rules.repair import plan_repair
+from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum
+from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refuse_if
+
+
+def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspector, run: str, mode: Mode) -> Diagnosis:
+    """Return the verdict with its `Work`. A refusal lists every decision that the operator has to make."""
+    try:
+        return _describe_work(survey, _plan(survey, decisions, inspector, run))
+    except RefusalError as refusal:
+        problems = list(refusal.problems)
+        diagnosis = replace(_describe_state(survey), settling=refusal.may_pass)
+
+    asked = UNDECIDED
+    while (wanted := add_decisions(asked, problems)) != asked:
+        asked = wanted
+        try:
+            _plan(survey, decisions | asked, inspector, run)
+        except RefusalError as later:
+            problems += [problem for problem in later.problems if problem.decisions and problem not in problems]
+    refused = diagnosis.refused(problems)
+    if any(problem.code in ("replay-would-lose-data", "no-usable-data") for problem in problems) and not survey.serving:
+        refused = replace(refused, verdict=Verdict.UNPROVEN if asked.lost else Verdict.LOST)
+    return replace(refused, advice=(*refused.advice, *filter(None, [Outlook(asked, (), ()).advice(mode)])))
+
+
+def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) -> Work:
+    refuse_if(check_login(survey))
+    request = inspector.identify_request()
+    rebuild = survey.rebuild
+    if rebuild and _is_half_installed(survey, rebuild):
+        return _resume(survey, rebuild, request)
+    if request and _is_restored_already(survey, request):
+        request = ""
+    if not (request or decisions.replace or find_faults(survey)):
+        return Work(kept=names_of(survey.serving))
+
+    refuse_if([*check_owner(survey.workload), *check_settings(survey)])
+    is_stopping = rebuild is not None and rebuild.stage == "stopping"
+    work = None
+    if survey.serving and not request and not is_stopping:
+        work = plan_repair(survey, decisions, inspector)
+    work = work or plan_outage(survey, decisions, inspector, request, run)
+    return replace(work, rebuild=work.rebuild or rebuild)
+
+
+def _is_half_installed(survey: Survey, rebuild: Rebuild) -> bool:
+    if rebuild.stage == "starting":
+        return any(survey.replicas[name].pod is None for name in rebuild.pods)
+    return rebuild.stage != "stopping"
+
+
+def _resume(survey: Survey, rebuild: Rebuild, request: str) -> Work:
+    """Return the rest of a rebuild whose snapshot is on the volumes."""
+    if rebuild.stage == "aborting":
+        remedy = lines("Finish it:", command(invocation.command("abort")))
+        raise RefusalError([Problem("abort-incomplete", "", "A rollback has begun, and has not finished.", remedy)])
+    if request not in ("", rebuild.request):
+        remedy = lines("Finish that one first:", command(invocation.command("recovery", restore="")))
+        raise RefusalError([Problem("restore-other-snapshot", "", "A rebuild from other data is unfinished.", remedy)])
+    refuse_if(check_start_without_quorum(survey))
+    present = {*rebuild.pods, *(replacement.pod for replacement in survey.replacements)}
+    start = rebuild.pods
+    if rebuild.stage == "starting":
+        start = tuple(name for name in rebuild.pods if not survey.replicas[name].is_running)
+    quota = survey.replicas[rebuild.pods[0]].settings.quota
+    return Work(
+        rebuild=rebuild,
+        start=start,
+        frees_space=rebuild.restored is not None and not has_room(rebuild.restored.size, quota),
+        replacements=survey.replacements,
+        kept=rebuild.pods,
+        lost=tuple(name for name in survey.replicas if name not in present),
+    )
+
+
+def _is_restored_already(survey: Survey, request: str) -> bool:
+    """Return whether the cluster comes from this request. Raises RefusalError if clients have written to it since."""
+    if survey.rebuild:
+        return survey.rebuild.stage == "starting" and survey.rebuild.request == request
+    record, _, revision = survey.workload.annotations.get(LAST_RESTORE, "").rpartition(" at revision ")
+    if record != describe_restore(request, f"{survey.members.cluster_id:x}"):
+        return False
+    if all(str(replica.revision) == revision for replica in survey.serving):
+        return True
+    forget = survey.target.command("annotate", f"statefulset/{survey.workload.name}", f"{LAST_RESTORE}-")
+    remedy = lines("Only if you want to discard those writes, remove the record of that restore and rerun:", forget)
+    summary = "The cluster was already restored in this way, and clients have written to it since."
+    raise RefusalError([Problem("restore-already-done", "", summary, remedy)])
+
+
+def _describe_state(survey: Survey) -> Diagnosis:
+    """Return the verdict that the members' answers alone establish."""
+    serving = names_of(survey.serving)
+    if len(survey.histories) != 1:
+        return Diagnosis(Verdict.UNPROVEN, () if serving else ("No member serves a linearizable read.",))
+    proof: list[str] = [Routine(f"These members serve linearizable reads of the same data: {', '.join(serving)}.")]
+    for replica in survey.serving:
+        if replica.pod and replica.pod.restarts > 1 and (ending := replica.pod.last_exit):
+            how = f"{ending.get('reason')}, exit code {ending.get('exitCode')}, at {ending.get('finishedAt')}"
+            proof.append(f"{replica.name}: Its container has restarted {replica.pod.restarts} times (last: {how}).")
+    verdict = Verdict.HEALTHY
+    if survey.marker:
+        verdict = Verdict.UNFINISHED
+    elif find_faults(survey):
+        verdict = Verdict.DEGRADED
+    meaning = "The cluster has quorum, but needs a repair." if verdict is Verdict.DEGRADED and not survey.failed else ""
+    never_written = all(replica.revision <= 1 for replica in survey.serving)
+    return Diagnosis(verdict, tuple(proof), meaning=meaning, members=serving, never_written=never_written)
+
+
+def _describe_work(survey: Survey, work: Work) -> Diagnosis:
+    state = _describe_state(survey)
+    loss = "None. A majority of the members has its data."
+    if work.rebuild:
+        loss = work.rebuild.loss
+    elif discarded := [replacement.pod for replacement in work.replacements if replacement.discards_writes]:
+        loss = f"Any writes that only {', '.join(discarded)} had are discarded. The files stay on the volumes."
+
+    if work.rebuild and work.stops_all:
+        verdict = Verdict.RESTORE if work.rebuild.request or survey.serving else Verdict.LOST
+    elif survey.marker and (survey.serving or work.rebuild):
+        verdict = Verdict.UNFINISHED
+    elif not survey.serving:
+        verdict = Verdict.RESTARTABLE
+    else:
+        verdict = Verdict.DEGRADED if work.start or work.repairs else Verdict.HEALTHY
+    reasons = [Routine(f"{replacement.pod}: {replacement.reason}") for replacement in work.replacements]
+    return replace(
+        state,
+        verdict=verdict,
+        proof=(*state.proof, *reasons, *(work.forecast.notes if work.forecast else ())),
+        meaning="The cluster has quorum, but needs a repair." if verdict is Verdict.DEGRADED else "",
+        possible_loss=Loss(loss),
+        to_start=work.start,
+    ).with_plan(work)
+
+
+def diagnose_without_volumes(survey: Survey) -> Diagnosis:
+    """Return the verdict of a check, which creates no pod and so has only etcd's answers and the logs."""
+    diagnosis = _describe_state(survey)
+    unusable = [replica for replica in survey.failed if replica.log.crash or replica.log.is_rejected]
+    if not survey.serving and len(survey.replicas) - len(unusable) < quorum_of(len(survey.replicas)):
+        return replace(diagnosis, verdict=Verdict.LOST)
+    return replace(diagnosis, down=not survey.serving)
+
+
+def find_faults(survey: Survey) -> list[Problem]:
+    """Return everything that keeps a cluster from being healthy, as far as that shows without its volumes."""
+    if refused := list(check_login(survey)):
+        return refused
+    problems = [*check_served_data(survey), *check_dns(survey)]
+    problems += check_strangers(survey, survey.members.members, UNDECIDED)
+    for replica in survey.failed:
+        cause = find_pod_cause(survey, replica) or find_full_volume(replica, None)
+        if cause is None and (replica.log.crash or replica.log.is_rejected):
+            summary = lines("etcd cannot take part with its data.", *map(command, replica.log.errors[-1:]))
+            cause = Problem("repair-needed", replica.name, summary, advise_plan())
+        problems.append(cause or replace(explain_failure(survey, replica), remedy=advise_plan()))
+    if survey.has_alarm(NOSPACE):
+        problems.append(Problem("alarm-nospace", "", "The quota is full, so etcd refuses writes.", advise_plan()))
+    if survey.has_alarm(CORRUPT):
+        problems.append(
+            Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so etcd refuses writes.", advise_plan())
+        )
+    if survey.marker:
+        summary = f"Recovery {survey.marker.recovery} by {survey.marker.operator} is unfinished."
+        problems.append(Problem("recovery-leftover", "", summary, advise_plan()))
+    return problems

@@ -1,0 +1,111 @@
+"""Gather the evidence about members, and ask for the decisions that concern them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import NOSPACE
+from requorum.diagnosis.wording import command, lines, rerun_with
+from requorum.facts.state.api import Member
+from requorum.problems import Evidence, Problem
+from requorum.statefulset.facts.survey import Replica, Survey, names_of
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.causes import LASTING, MOUNT_OBSTACLES, check_dns, find_full_volume, find_pod_cause
+from requorum.statefulset.rules.traps import check_storage, check_version
+from requorum.statefulset.rules.work import Inspector, refuse_if
+
+
+@dataclass(frozen=True)
+class Examined:
+    volumes: dict[str, Volume]
+    lost: tuple[str, ...]
+    """The members that are declared lost, and whose volumes cannot be mounted."""
+
+
+def examine_members(
+    survey: Survey, replicas: Sequence[Replica], decisions: Decisions, inspector: Inspector
+) -> Examined:
+    """Read the volumes of some members. Raises RefusalError if a cause outside etcd has to be removed first."""
+    refuse_if(check_storage(survey, replicas))
+    causes = [find_pod_cause(survey, replica) for replica in replicas if not replica.is_serving]
+    lost = _require_no_causes(survey, list(filter(None, causes)), decisions)
+    refuse_if(check_dns(survey), may_pass=True)
+
+    volumes = inspector.volumes([replica for replica in replicas if replica.name not in lost])
+    causes = []
+    for name, volume in volumes.items():
+        causes.append(volume.obstacle)
+        if volume.listing:
+            refuse_if(check_version(name, volume.listing.version))
+            causes.append(find_full_volume(survey.replicas[name], volume.listing.room))
+    lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
+    return Examined({name: volume for name, volume in volumes.items() if name not in lost}, lost)
+
+
+def _require_no_causes(survey: Survey, causes: Sequence[Problem], decisions: Decisions) -> tuple[str, ...]:
+    """Raise RefusalError for the causes, except for members that are rightly declared lost. Return those."""
+    lost = []
+    problems = []
+    # Giving up a member helps only if it lets other work go ahead, and if some member is left.
+    blocks_work = not survey.serving or len(survey.failed) > len(causes) or survey.has_alarm(NOSPACE)
+    may_give_up = blocks_work and len(causes) < len(survey.replicas)
+    for cause in causes:
+        if cause.code not in MOUNT_OBSTACLES:
+            problems.append(cause)
+        elif cause.host in decisions.lost:
+            lost.append(cause.host)
+        else:
+            problems += [cause, _ask_if_lost(cause)] if may_give_up else [cause]
+    may_pass = any(cause in problems and cause.code not in LASTING for cause in causes)
+    refuse_if(problems, may_pass=may_pass)
+    return tuple(lost)
+
+
+def _ask_if_lost(cause: Problem) -> Problem:
+    decision = Decisions(lost=(cause.host,))
+    summary = "Its volume cannot be mounted, so its data cannot be read."
+    remedy = f"Only if that cannot be corrected, {rerun_with(decision)}."
+    return Problem("host-not-declared-lost", cause.host, summary, remedy, decision, cause.evidence)
+
+
+def find_strangers(survey: Survey, members: Iterable[Member]) -> list[Member]:
+    """Return the members that belong to none of the pods."""
+    serving = {replica.status.member_id for replica in survey.serving if replica.status}
+    strangers = []
+    for member in members:
+        if member.id not in serving and not any(replica.is_listed_as(member) for replica in survey.replicas.values()):
+            strangers.append(member)
+    return strangers
+
+
+def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisions) -> Iterator[Problem]:
+    """Yield the members without a pod that are not declared lost. They may be running elsewhere."""
+    for member in find_strangers(survey, members):
+        if member.hex_id not in decisions.lost:
+            summary = f"The member {member.hex_id} at {', '.join(member.peer_urls)} has no pod in this StatefulSet."
+            remedy = "If the StatefulSet was scaled down by mistake, scale it up again."
+            problem = Problem("member-not-in-inventory", "", summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
+            decision = Decisions(lost=(member.hex_id,))
+            yield problem.offering(decision, f"Only if that member runs nowhere, {rerun_with(decision)}.")
+
+
+def ask_for_survivor(finding: str, revisions: Mapping[str, int]) -> Problem:
+    """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster."""
+    furthest = max(revisions, key=revisions.__getitem__)
+    listed = [command(f"{name}: revision {revision or 'unknown'}") for name, revision in sorted(revisions.items())]
+    remedy = (
+        f"Choose the data to keep with `--survivor POD`. No pod has a higher revision than {furthest}. "
+        "The other history is moved aside, and clients no longer see its writes."
+    )
+    decision = Decisions(survivor=furthest)
+    return Problem("split-history", "", lines(finding, *listed), remedy, decision, Evidence.CONFLICTING_DATA)
+
+
+def check_served_data(survey: Survey) -> list[Problem]:
+    if len(survey.histories) < 2:
+        return []
+    sides = " against ".join(", ".join(names_of(history)) for history in survey.histories)
+    revisions = {replica.name: replica.revision for history in survey.histories for replica in history}
+    return [ask_for_survivor(f"The pods serve different data, whether or not they are Ready: {sides}.", revisions)]

@@ -1,0 +1,199 @@
+"""Plan the work for a cluster without quorum, and for a restore.
+
+Invariant: pods are only started if a majority of the voters has intact data of one history. Raft then has every
+acknowledged write. The other pods are stopped first, because an emptied voter could elect a member that is behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import combinations
+
+from requorum.audit.text import plural
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.preflight.capacity import NOSPACE, has_room
+from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
+from requorum.diagnosis.wording import lines, rerun_with
+from requorum.facts.state.api import Member, MemberList
+from requorum.problems import Evidence, Problem
+from requorum.statefulset.facts.marker import PLAIN_RESTORE, Rebuild, Replacement
+from requorum.statefulset.facts.survey import Replica, Survey, names_of
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
+from requorum.statefulset.rules.members import Examined, ask_for_survivor, check_strangers, examine_members
+from requorum.statefulset.rules.repair import check_quota, complete_repair
+from requorum.statefulset.rules.traps import (
+    check_scaling,
+    check_start_without_quorum,
+    check_volume_room,
+    has_pod_that_restores,
+)
+from requorum.statefulset.rules.work import Forecast, Inspector, RefusalError, Work, refuse_if
+
+
+def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, request: str, name: str) -> Work:
+    """Return the mildest work that gives a quorum. Raises RefusalError.
+
+    Args:
+        request: See `Rebuild.request`.
+        name: The name for a new rebuild.
+    """
+    refuse_if(check_start_without_quorum(survey))
+    examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector)
+    volumes = examined.volumes
+    discarded = _find_discarded(survey, volumes, decisions, inspector, is_restore=request.startswith(PLAIN_RESTORE))
+    sources = {pod: volume for pod, volume in volumes.items() if volume.has_writes and pod not in discarded}
+
+    begun = survey.rebuild if survey.rebuild and survey.rebuild.stage == "stopping" else None
+    if not (request or begun or discarded or survey.serving or has_pod_that_restores(survey)):
+        work = _plan_start(survey, examined, decisions, inspector)
+        if work is not None:
+            return work
+
+    refuse_if(check_scaling(survey.workload))
+    if sources:
+        refuse_if(check_strangers(survey, _newest_membership(sources).members, decisions))
+    pods = tuple(pod for pod, volume in volumes.items() if volume.listing)
+    if not pods:
+        scale = survey.target.command(
+            "scale", f"statefulset/{survey.workload.name}", f"--replicas={len(survey.replicas)}"
+        )
+        remedy = lines("Let the StatefulSet create its claims, and then restore a snapshot:", scale)
+        raise RefusalError([Problem("claim-pending", "", "No member has a volume.", remedy)])
+    forecast = inspector.forecast(tuple(sources), decisions)
+    refuse_if([*check_accepted(forecast, decisions), *_check_restorable(survey, volumes, forecast)])
+
+    losses = list(forecast.losses)
+    if discarded:
+        losses.append(f"Writes that only {', '.join(discarded)} had are discarded.")
+    loss = lines(*losses) or "None. The volumes have no write that the new cluster will lack."
+    rebuild = Rebuild(name, pods, tuple(sources), discarded, request, loss)
+    if begun:
+        rebuild = replace(rebuild, name=begun.name, restored=begun.restored)
+    return Work(
+        rebuild=rebuild,
+        forecast=forecast,
+        start=pods,
+        frees_space=not has_room(forecast.size, survey.replicas[pods[0]].settings.quota),
+        replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in volumes if pod not in pods),
+        kept=pods,
+        lost=examined.lost,
+    )
+
+
+def _find_discarded(
+    survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions, inspector: Inspector, *, is_restore: bool
+) -> tuple[str, ...]:
+    """Return the pods whose history is not the survivor's. Raises RefusalError if none is chosen among several."""
+    if is_restore:
+        return ()
+    written = [pod for pod, volume in volumes.items() if volume.has_writes]
+    conflicts = [set(pair) for pair in combinations(written, 2) if _are_in_conflict(survey, *pair, inspector)]
+    if decisions.survivor in written:
+        return tuple(pod for pod in written if {decisions.survivor, pod} in conflicts)
+    if conflicts or len(survey.histories) > 1:
+        revisions = {pod: volumes[pod].highest_revision for pod in written}
+        raise RefusalError([ask_for_survivor("The volumes have different histories.", revisions)])
+    return ()
+
+
+def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector) -> bool:
+    fingerprints = {survey.replicas[pod].fingerprint for pod in (name, other)}
+    if None not in fingerprints:
+        return len(fingerprints) > 1
+    earlier = survey.rebuild
+    if earlier and earlier.stage == "stopping" and (name in earlier.discarded) != (other in earlier.discarded):
+        return True
+    return inspector.shares_history(name, other) is False
+
+
+def _newest_membership(volumes: Mapping[str, Volume]) -> MemberList:
+    newest = max(volumes.values(), key=lambda volume: (not volume.damage, volume.has_writes, volume.last))
+    members = (Member(one.id, one.name, one.peer_urls, one.client_urls, one.is_learner) for one in newest.members)
+    return MemberList(newest.cluster_id, tuple(members))
+
+
+def _plan_start(survey: Survey, examined: Examined, decisions: Decisions, inspector: Inspector) -> Work | None:
+    """Return the work that starts an intact majority; None if there is none."""
+    volumes = examined.volumes
+    if not volumes or any(volume.is_changing_members for volume in volumes.values()):
+        return None
+    cluster = _newest_membership(volumes)
+    has_writes = any(volume.has_writes for volume in volumes.values())
+    intact = []
+    replacements = []
+    for name, volume in volumes.items():
+        replica = survey.replicas[name]
+        if fault := find_data_fault(replica, volume, cluster, has_writes=has_writes):
+            replacements.append(Replacement(name, fault, f"{volume.member_id:x}"))
+        else:
+            intact.append(replica)
+    if len(intact) < cluster.quorum or _have_moved(intact, cluster):
+        return None
+    newest = max((volumes[replica.name] for replica in intact), key=lambda volume: volume.highest_revision)
+    if any(volume.revision > newest.highest_revision for volume in volumes.values()):
+        return None  # Only a salvage keeps what a damaged volume has beyond the intact ones.
+
+    stopped = [replica for replica in intact if needs_new_pod(survey, replica) or replica.log.is_out_of_space]
+    if not stopped:
+        raise RefusalError([explain_failure(survey, replica) for replica in intact], may_pass=True)
+    refuse_if(check_strangers(survey, cluster.members, decisions))
+    work = Work(
+        start=names_of(replica for replica in intact if replica in stopped or not replica.is_running),
+        frees_space=NOSPACE in newest.alarms,
+        replacements=tuple(replacements),
+        kept=names_of(intact),
+        lost=examined.lost,
+    )
+    if work.frees_space:
+        refuse_if(check_quota(intact, newest, inspector))
+    return complete_repair(survey, work, cluster, newest.size, inspector)
+
+
+def _have_moved(replicas: Sequence[Replica], cluster: MemberList) -> bool:
+    """Return whether the data has other peer URLs than the pods, as after a copy to another namespace."""
+    listed = {url for member in cluster.members for url in member.peer_urls}
+    return len(replicas) > 1 and all(listed.isdisjoint(replica.settings.peer_urls) for replica in replicas)
+
+
+def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem]:
+    if decisions | forecast.needs == decisions | UNDECIDED:
+        return
+    headline = f"A cluster with {plural(forecast.key_count, 'key')} at revision {forecast.revision} can be restored."
+    summary = lines(headline, *forecast.losses, *forecast.notes)
+    remedy = f"The old data is copied and moved aside first. To accept the loss, {rerun_with(forecast.needs)}."
+    if forecast.sha256:
+        yield Problem("restore-would-lose-data", "", summary, remedy, forecast.needs, Evidence.OPERATOR_REQUEST)
+    else:
+        yield Problem("replay-would-lose-data", "", summary, remedy, forecast.needs, Evidence.DAMAGED_DATA)
+
+
+def _check_restorable(survey: Survey, volumes: Mapping[str, Volume], forecast: Forecast) -> Iterator[Problem]:
+    for name, volume in volumes.items():
+        if (listing := volume.listing) is None:
+            continue
+        needed = forecast.size + 2 * SEGMENT
+        yield from check_volume_room(survey.replicas[name], listing.room, needed - listing.staged, "the restored data")
+        place = Place(name, "The ephemeral storage of its node", listing.work_room, advice="")
+        yield from check_room("snapshot-no-space", place, needed, "the snapshot")
+        if not listing.can_restore:
+            summary = f"Its image has etcd {listing.version} without etcdutl, which alone can restore a snapshot."
+            yield Problem("etcdutl-missing", name, summary, "Give the StatefulSet an image that has it, and rerun.")
+
+
+def check_no_greater_loss(confirmed: Forecast, stopped: Forecast, *, was_serving: bool) -> list[Problem]:
+    """Return a problem if the stopped volumes lose more than the operator has confirmed."""
+    discards_more = stopped.highest_revision - stopped.revision > confirmed.highest_revision - confirmed.revision
+    has_new_loss = len(stopped.losses) > len(confirmed.losses) or (discards_more and bool(stopped.losses))
+    # The confirmation for a serving cluster says that its later writes are lost too.
+    if stopped.revision >= confirmed.revision and not (has_new_loss and not (was_serving and confirmed.losses)):
+        return []
+    summary = lines(
+        f"You confirmed revision {confirmed.revision}. The stopped volumes give {stopped.revision}, with a greater loss.",
+        *stopped.losses,
+    )
+    remedy = (
+        "No data was changed, and etcd is stopped. Rerun to confirm the new loss, or roll back with `requorum abort`."
+    )
+    return [Problem("verdict-changed", "", summary, remedy)]

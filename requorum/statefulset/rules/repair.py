@@ -1,0 +1,159 @@
+"""Plan the work for a cluster that has quorum.
+
+Invariant: a member's data is given up only if the serving cluster has all of it, or the operator has chosen that cluster.
+Emptied pods can bootstrap a cluster with the old ID, and the failed member then has the only copy of the real data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from requorum.audit.text import size
+from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_room, suggest_quota
+from requorum.diagnosis.preflight.space import SEGMENT
+from requorum.facts.state.api import MemberList
+from requorum.problems import Problem
+from requorum.statefulset.facts.marker import Replacement
+from requorum.statefulset.facts.survey import Replica, Survey, names_of
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
+from requorum.statefulset.rules.members import (
+    ask_for_survivor,
+    check_served_data,
+    check_strangers,
+    examine_members,
+    find_strangers,
+)
+from requorum.statefulset.rules.traps import check_storage, check_volume_room
+from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refuse_if
+
+_OTHER_HISTORY = "It has another history."
+_REQUESTED = "You have asked for that."
+
+
+def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
+    """Return the work, or None if the chosen survivor needs a rebuild. Raises RefusalError."""
+    history = _choose_history(survey, decisions)
+    if not history:
+        return None
+    cluster = history[0].members or survey.members
+    replacements = list(_replace_serving(survey, history, decisions))
+    kept = [replica for replica in history if replica.name not in {replacement.pod for replacement in replacements}]
+    if len(kept) < cluster.quorum:
+        if len(survey.histories) > 1:
+            return None
+        if replacements:
+            summary = f"Only {len(kept)} of {len(cluster.voters)} voters would serve during the replacement."
+            remedy = "Run without `--replace` first. A cluster of one or two members cannot spare any."
+            raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
+    refuse_if(check_strangers(survey, cluster.members, decisions))
+
+    examined = examine_members(survey, survey.failed, decisions, inspector)
+    start = []
+    unexplained = []
+    for name, volume in examined.volumes.items():
+        replica = survey.replicas[name]
+        fault = find_data_fault(replica, volume, cluster, has_writes=kept[0].revision > 1)
+        old_id = f"{volume.member_id:x}"
+        if begun := [replacement for replacement in survey.replacements if replacement.pod == name]:
+            replacements += begun
+        elif _has_other_writes(name, volume, kept[0], inspector):
+            if decisions.survivor == name:
+                return None
+            _require_survivor(name, volume, kept, decisions)
+            replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
+        elif fault or name in decisions.replace:
+            replacements.append(Replacement(name, fault or _REQUESTED, old_id))
+        elif needs_new_pod(survey, replica) or replica.log.is_out_of_space:
+            start.append(name)
+        else:
+            unexplained.append(explain_failure(survey, replica))
+    refuse_if(unexplained, may_pass=True)
+
+    work = Work(
+        start=tuple(start),
+        frees_space=any(replica.has_alarm(NOSPACE) for replica in kept),
+        replacements=tuple(replacements),
+        disarms_corrupt=any(replica.has_alarm(CORRUPT) for replica in kept),
+        kept=(*names_of(kept), *start),
+        lost=examined.lost,
+    )
+    if work.frees_space:
+        refuse_if(check_quota(kept, inspector.served(kept[0]), inspector))
+    database_size = max(replica.status.db_bytes for replica in kept if replica.status)
+    return complete_repair(survey, work, cluster, database_size, inspector)
+
+
+def _choose_history(survey: Survey, decisions: Decisions) -> list[Replica]:
+    """Return the serving members whose data is kept; none if the survivor is not among them."""
+    if len(survey.histories) == 1:
+        return survey.serving
+    if not decisions.survivor:
+        raise RefusalError(check_served_data(survey))
+    return next((history for history in survey.histories if decisions.survivor in names_of(history)), [])
+
+
+def _replace_serving(survey: Survey, history: Sequence[Replica], decisions: Decisions) -> Iterator[Replacement]:
+    begun = {replacement.pod: replacement.old_id for replacement in survey.replacements}
+    for replica in survey.serving:
+        member_id = f"{replica.status.member_id:x}" if replica.status else ""
+        if replica not in history:
+            yield Replacement(replica.name, _OTHER_HISTORY, member_id, discards_writes=True)
+        elif replica.name in decisions.replace and begun.get(replica.name, member_id) == member_id:
+            yield Replacement(replica.name, _REQUESTED, member_id)
+
+
+def _has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
+    """Return whether a volume may have acknowledged writes that a serving member lacks."""
+    if not volume.has_writes or serving.status is None:
+        return False
+    served = inspector.served(serving)
+    if volume.revision > served.revision or served.revision <= 1:
+        return True
+    is_shared = inspector.shares_served_history(name, serving)
+    if is_shared is False:
+        return True
+    if volume.cluster_id in (0, serving.status.cluster_id):
+        return is_shared is None and volume.last[1] > max(served.last[1], serving.status.raft_index)
+    return is_shared is None or volume.unapplied_writes > 0
+
+
+def _require_survivor(name: str, volume: Volume, kept: Sequence[Replica], decisions: Decisions) -> None:
+    if decisions.survivor not in names_of(kept):
+        finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
+        revisions = {replica.name: replica.revision for replica in kept} | {name: volume.highest_revision}
+        raise RefusalError([ask_for_survivor(finding, revisions)])
+
+
+def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_size: int, inspector: Inspector) -> Work:
+    """Return the work with the members to remove. Raises RefusalError unless the new members have room."""
+    joiners = [survey.replicas[name] for name in work.replaced]
+    refuse_if(check_storage(survey, joiners))
+    problems = []
+    for name, room in inspector.rooms(joiners).items():
+        problems += check_volume_room(survey.replicas[name], room, database_size + 2 * SEGMENT, "a new member")
+    refuse_if(problems)
+
+    removals = find_strangers(survey, cluster.members)
+    if work.repairs:  # etcd adds no member while a voter is down, and a returning one would raise its alarm again.
+        for name in work.lost:
+            removals += filter(survey.replicas[name].is_listed_as, cluster.members)
+    return replace(work, removals=tuple(member.id for member in removals))
+
+
+def check_quota(kept: Sequence[Replica], data: Volume, inspector: Inspector) -> Iterator[Problem]:
+    """Yield what keeps a compaction and a defragmentation from ending the NOSPACE alarm."""
+    quota = kept[0].settings.quota
+    if not has_room(data.live_size, quota):
+        summary = f"The current keys need about {size(data.live_size)}, and the quota is {size(quota)}."
+        remedy = (
+            f"Delete keys that you do not need, or set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the "
+            "StatefulSet. Then rerun."
+        )
+        yield Problem("quota-full", "", summary, remedy)
+    rooms = inspector.rooms(kept)
+    for replica in kept:
+        if replica.name in rooms:
+            yield from check_volume_room(replica, rooms[replica.name], data.live_size, "the defragmented database")

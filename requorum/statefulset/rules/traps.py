@@ -1,0 +1,150 @@
+"""Refuse work that the StatefulSet's own setup would turn into harm."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterable, Iterator
+
+from requorum import bundle
+from requorum.diagnosis.preflight.space import Place, check_room
+from requorum.diagnosis.wording import command, lines
+from requorum.etcd.versions import capabilities
+from requorum.facts.machine.disk import Room
+from requorum.problems import Problem
+from requorum.statefulset.facts.objects import Workload
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.rules.causes import claim_being_deleted
+
+GUIDE = bundle.shown("docs/guides/statefulset.md")
+
+
+def check_settings(survey: Survey) -> Iterator[Problem]:
+    """Yield a problem if the template does not show where the data is, or who the members are."""
+    unknown = set()
+    all_settings = [replica.settings for replica in survey.replicas.values()]
+    for settings in all_settings:
+        if not settings.data_dir.startswith("/"):
+            unknown.add("data-dir")
+        if "wal-dir" in settings.values and not settings.get("wal-dir").startswith("/"):
+            unknown.add("wal-dir")
+        if not settings.name or sum(other.name == settings.name for other in all_settings) > 1:
+            unknown.add("name")
+        if not settings.peer_urls or sum(other.peer_urls == settings.peer_urls for other in all_settings) > 1:
+            unknown.add("initial-advertise-peer-urls")
+    if unknown:
+        summary = f"The pod template does not show a fixed value of these settings: {', '.join(sorted(unknown))}."
+        remedy = "Give them under `statefulset.settings` in the inventory. `$HOSTNAME` stands for the pod's name."
+        yield Problem("config-setting-missing", "", summary, remedy)
+
+
+def check_owner(workload: Workload) -> Iterator[Problem]:
+    for owner in workload.owners:
+        if owner.get("controller"):
+            summary = (
+                f"The {owner['kind']} {owner['name']} owns this StatefulSet, and its operator would undo any repair."
+            )
+            remedy = (
+                "Use that operator's own recovery. If it needs a snapshot, `requorum backup` saves one from a "
+                "cluster with quorum, and `requorum salvage` makes one from copies of the volumes."
+            )
+            yield Problem("etcd-managed-elsewhere", "", summary, remedy)
+
+
+def check_storage(survey: Survey, replicas: Iterable[Replica]) -> Iterator[Problem]:
+    """Yield the members whose data would not outlast their pod, or cannot be reached from a second pod."""
+    for replica in replicas:
+        if not _is_on_claims(survey.workload, replica):
+            summary = "Its data is not on a persistent volume claim. In an emptyDir, it is deleted with the pod."
+            remedy = f"Do not delete the pod or change the StatefulSet. To copy the data out first, see {GUIDE}."
+            yield Problem("data-not-on-claim", replica.name, summary, remedy)
+        for claim in filter(None, replica.claims.values()):
+            if claim.is_terminating:
+                yield claim_being_deleted(replica.name, claim)
+            elif "ReadWriteOncePod" in claim.spec.get("accessModes", ()):
+                summary = f"Its claim {claim.name} is ReadWriteOncePod, so no second pod can inspect it."
+                remedy = "Have an administrator bind its volume to a ReadWriteOnce claim of the same name."
+                yield Problem("claim-exclusive", replica.name, summary, remedy)
+
+
+def _is_on_claims(workload: Workload, replica: Replica) -> bool:
+    if not (workload.data_storage(replica.name).claim and workload.wal_storage(replica.name).claim):
+        return False
+    if replica.pod is None:
+        return True
+    # The pod may be older than the template.
+    mounted = {
+        volume.get("persistentVolumeClaim", {}).get("claimName") for volume in replica.pod.spec.get("volumes", ())
+    }
+    return mounted.issuperset(replica.claims)
+
+
+def check_start_without_quorum(survey: Survey) -> Iterator[Problem]:
+    """Yield a problem if Bitnami's start script would replace the data with a periodic snapshot."""
+    if any(replica.settings.is_on("disaster-recovery") for replica in survey.replicas.values()):
+        summary = (
+            "With ETCD_DISASTER_RECOVERY, a pod that starts without quorum replaces its data with an old snapshot."
+        )
+        workload = survey.workload
+        words = [
+            "set",
+            "env",
+            f"statefulset/{workload.name}",
+            "-c",
+            workload.container["name"],
+            "ETCD_DISASTER_RECOVERY=no",
+        ]
+        remedy = lines("Turn that off until the recovery has ended, and rerun:", survey.target.command(*words))
+        yield Problem("chart-restores-snapshot", "", summary, remedy)
+
+
+def has_pod_that_restores(survey: Survey) -> bool:
+    """Return whether a pod still has that setting from an earlier template."""
+    pods = [replica.pod for replica in survey.replicas.values() if replica.pod]
+    return any(survey.workload.settings(pod.name, pod).is_on("disaster-recovery") for pod in pods)
+
+
+def check_scaling(workload: Workload) -> Iterator[Problem]:
+    if workload.deletes_claims_when_scaled and describe_gitops(workload):
+        summary = (
+            "The StatefulSet has `whenScaled: Delete`, and its GitOps controller could restore that at zero replicas."
+        )
+        remedy = "Set `whenScaled: Retain` in the source that it is deployed from. Rerun once that is applied."
+        yield Problem("claims-deleted-on-scale", "", summary, remedy)
+
+
+def check_version(name: str, version: str) -> Iterator[Problem]:
+    if not capabilities(version).has_learners:
+        summary = f"It has etcd {version or 'of an unknown version'}. In a StatefulSet, Requorum needs 3.4 or later."
+        remedy = "Copy the volumes, and make a snapshot with `requorum salvage`."
+        yield Problem("etcd-version-unsupported", name, summary, remedy)
+
+
+def check_volume_room(replica: Replica, room: Room, needed: int, purpose: str) -> list[Problem]:
+    place = Place(replica.name, f"The claim {', '.join(replica.claims)}", room, "Do not delete any of etcd's files.")
+    return check_room("data-no-space", place, needed, purpose)
+
+
+def describe_gitops(workload: Workload) -> str:
+    """Return which controller may revert a change of the replicas, and how to pause it; empty if none is known."""
+    marks = workload.labels | workload.annotations
+    tracked = marks.get("argocd.argoproj.io/instance") or marks.get("argocd.argoproj.io/tracking-id", "")
+    if application := tracked.partition(":")[0].replace("_", "/"):
+        pause = ["argocd", "app", "set", application, "--sync-policy", "none"]
+        return lines("Argo CD manages this StatefulSet. Pause its automatic sync:", command(shlex.join(pause)))
+    for group, kind in (("helm", "helmrelease"), ("kustomize", "kustomization")):
+        if name := marks.get(f"{group}.toolkit.fluxcd.io/name"):
+            namespace = marks.get(f"{group}.toolkit.fluxcd.io/namespace", "flux-system")
+            pause = ["flux", "suspend", kind, name, "-n", namespace, "--context", workload.target.context]
+            return lines("Flux manages this StatefulSet. Pause it:", command(shlex.join(pause)))
+    return ""
+
+
+def describe_removal_hook(workload: Workload) -> str:
+    """Return advice if the pods have Bitnami's preStop hook."""
+    if "prestop.sh" not in json.dumps(workload.container.get("lifecycle", {})):
+        return ""
+    return (
+        "The chart's preStop hook can remove a member whenever its pod stops. "
+        "Set `removeMemberOnContainerTermination: false` in its values."
+    )

@@ -1,0 +1,118 @@
+"""The work that a diagnosis calls for, and the evidence that the rules may ask for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.facts.machine.disk import Room
+from requorum.problems import Problem
+from requorum.statefulset.facts.marker import Rebuild, Replacement
+from requorum.statefulset.facts.survey import Replica
+from requorum.statefulset.facts.volume import Volume
+
+
+@dataclass(frozen=True)
+class Forecast:
+    """What a rebuild will restore."""
+
+    source: str
+    revision: int
+    key_count: int
+    size: int
+    losses: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    needs: Decisions = UNDECIDED
+    """The flags without which it is refused."""
+    highest_revision: int = 0
+    """The highest revision that a client may have seen."""
+    is_kubernetes: bool = False
+    sha256: str = ""
+    """Set for a snapshot that is restored as it is."""
+
+
+@dataclass(frozen=True)
+class Work:
+    """The plan of a StatefulSet's diagnosis."""
+
+    rebuild: Rebuild | None = None
+    forecast: Forecast | None = None
+    start: tuple[str, ...] = ()
+    """The pods that only have to start."""
+    removals: tuple[int, ...] = ()
+    """The IDs of members that are declared lost."""
+    frees_space: bool = False
+    replacements: tuple[Replacement, ...] = ()
+    disarms_corrupt: bool = False
+    kept: tuple[str, ...] = ()
+    """The members that serve before the first replacement."""
+    lost: tuple[str, ...] = ()
+    """The pods that are left out."""
+
+    @property
+    def replaced(self) -> tuple[str, ...]:
+        return tuple(replacement.pod for replacement in self.replacements)
+
+    @property
+    def running(self) -> tuple[str, ...]:
+        """The kept members that need no start."""
+        return tuple(name for name in self.kept if name not in self.start)
+
+    @property
+    def final_members(self) -> tuple[str, ...]:
+        return tuple(sorted({*self.kept, *self.replaced}))
+
+    @property
+    def repairs(self) -> bool:
+        """It changes the running cluster in a way that cannot be undone."""
+        return bool(self.removals or self.frees_space or self.replacements or self.disarms_corrupt)
+
+    @property
+    def stops_all(self) -> bool:
+        return self.rebuild is not None and self.rebuild.stage != "starting"
+
+    @property
+    def restarted(self) -> tuple[str, ...]:
+        """The pods that are deleted or created."""
+        return (*self.start, *self.replaced)
+
+
+class RefusalError(Exception):
+    """Ends a diagnosis. With `may_pass`, a later survey may find the obstacle gone."""
+
+    def __init__(self, problems: Sequence[Problem], *, may_pass: bool = False) -> None:
+        super().__init__(problems)
+        self.problems = problems
+        self.may_pass = may_pass
+
+
+def refuse_if(problems: Iterable[Problem], *, may_pass: bool = False) -> None:
+    if listed := list(problems):
+        raise RefusalError(listed, may_pass=may_pass)
+
+
+class Inspector(Protocol):
+    """Reads volumes and snapshots for the rules, which ask only for what they need."""
+
+    def volumes(self, replicas: Sequence[Replica]) -> dict[str, Volume]:
+        """Return what these members' volumes contain."""
+
+    def rooms(self, replicas: Sequence[Replica]) -> dict[str, Room]:
+        """Return the free space on those of their volumes that can be mounted."""
+
+    def served(self, replica: Replica) -> Volume:
+        """Return what a snapshot of a serving member contains."""
+
+    def shares_history(self, name: str, other: str) -> bool | None:
+        """Compare two volumes that have been read. None means that they have nothing to compare."""
+
+    def shares_served_history(self, name: str, serving: Replica) -> bool | None:
+        """Compare a volume with the snapshot of a serving member."""
+
+    def identify_request(self) -> str:
+        """Return `Rebuild.request`. Raises RefusalError if the snapshot to restore is unusable."""
+
+    def forecast(self, sources: Sequence[str], decisions: Decisions) -> Forecast:
+        """Return what a rebuild from these volumes would restore. Raises RefusalError if there is nothing."""

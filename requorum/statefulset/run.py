@@ -1,0 +1,176 @@
+"""A run on a StatefulSet."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, field, fields
+from enum import Enum
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from requorum.changes.executor import Executor, Model
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.base_run import BaseRun
+from requorum.engine.roles import CONTROL_NODE
+from requorum.etcd.snapshot import Snapshot
+from requorum.inventory.statefulset import StatefulSetInventory
+from requorum.remote import temp_directory
+from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.lock import LockState
+from requorum.statefulset.access.permissions import Permission
+from requorum.statefulset.access.session import MemberShell, Session
+from requorum.statefulset.data.inspector import VolumeInspector
+from requorum.statefulset.facts.marker import Rebuild
+from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.work import Work
+
+
+class On(str, Enum):
+    """The roles of a StatefulSet's steps. Those that end in `_ONCE` select the control node, if there is such work."""
+
+    CONTROL_NODE = CONTROL_NODE
+    ACTS_ONCE = "acts"
+    READINESS_ONCE = "readiness"
+    MEMBERS = "members"
+    SERVING_SOURCE = "serving source"
+    STARTED_SOURCE = "started source"
+    STOPPED = "stopped"
+    REPLACED = "replaced"
+    START_ONCE = "start"
+    REMOVAL_ONCE = "removal"
+    QUOTA_ONCE = "quota"
+    ALARM_ONCE = "alarm"
+    RETENTION_ONCE = "retention"
+    STOP_ONCE = "stop"
+    STAGED = "staged"
+    SANDBOX = "sandbox"
+    INSTALLED = "installed"
+    RESTORED_START_ONCE = "restored start"
+    RESTORED = "restored"
+    ROLLBACK_ONCE = "rollback"
+    ROLLED_BACK = "rolled back"
+
+
+@dataclass
+class StatefulSetRun(BaseRun):
+    inventory: StatefulSetInventory
+    surveyed: Survey | None = None
+    volumes: Mapping[str, Volume] = field(default_factory=dict)
+    """Those that the diagnosis has read."""
+    version: str = ""
+    """The version of etcd in the template's image, if a volume was read."""
+    given: Snapshot | None = None
+    """The snapshot that `--restore` names."""
+    scratch: Path = Path()
+    """The temporary directory with the copies of the volumes."""
+    missing_permissions: Sequence[Permission] = ()
+    seen_lock: LockState | None = None
+    """The lock as this run found it."""
+
+    def __post_init__(self) -> None:
+        self._open_journal()
+        holder = f"run {self.name} by {self.operator} ({self.token})"
+        kubectl = Kubectl(self.inventory.target, self._record_command)
+        self.session = Session(kubectl, self.inventory.etcd.auth, holder, may_create_pods=self.mode != "checks")
+        self._cleanup = ExitStack()
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Return what a worker needs: the fields. It opens its own session and journal."""
+        return {shared.name: getattr(self, shared.name) for shared in fields(self)}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        self.__dict__.update(state)
+        self.__post_init__()
+
+    @cached_property
+    def inspector(self) -> VolumeInspector:
+        self.scratch = self._cleanup.enter_context(temp_directory())
+        inspector = VolumeInspector(self.session, self.request, self.inventory.cluster, self.scratch)
+        return self._cleanup.enter_context(closing(inspector))
+
+    def close(self) -> None:
+        self.session.close()
+        self._cleanup.close()
+        if self.lock:
+            self.lock.close()
+
+    def executor(self, step: str) -> Executor:
+        shells = {name: MemberShell(self.session, name) for name in (CONTROL_NODE, *self.inventory.pods)}
+        model = Model({}) if self.mode == "plan" else None
+        return Executor(shells, self.journal, step, model=model, alive=self.has_controller)
+
+    @property
+    def survey(self) -> Survey:
+        if self.surveyed is None:
+            raise RuntimeError("the StatefulSet has not been surveyed yet")
+        return self.surveyed
+
+    @property
+    def work(self) -> Work:
+        return self.diagnosis.plan(Work) if self.diagnosis else Work()
+
+    @property
+    def rebuild(self) -> Rebuild:
+        """The rebuild that the run carries out or rolls back."""
+        rebuild = self.work.rebuild or self.survey.rebuild
+        if rebuild is None:
+            raise RuntimeError("this run has no rebuild")
+        return rebuild
+
+    @property
+    def has_moved_files(self) -> bool:
+        """An earlier run may have written to the volumes."""
+        return self.survey.rebuild is not None and self.survey.rebuild.restored is not None
+
+    @property
+    def snapshot_path(self) -> Path:
+        return self.backup_folder / "snapshot.db"
+
+    @property
+    def database_size(self) -> int:
+        sizes = [replica.status.db_bytes for replica in self.survey.serving if replica.status]
+        sizes += [volume.size for volume in self.volumes.values()]
+        if self.work.forecast:
+            sizes.append(self.work.forecast.size)
+        return max(sizes, default=0)
+
+    def hosts(self, role: str) -> tuple[str, ...]:
+        chosen = self._roles().get(On(role), False)
+        if isinstance(chosen, bool):
+            return (CONTROL_NODE,) if chosen else ()
+        return tuple(name for name in self.inventory.pods if name in chosen)
+
+    def _roles(self) -> dict[On, bool | Sequence[str]]:
+        roles: dict[On, bool | Sequence[str]] = {On.CONTROL_NODE: True, On.MEMBERS: self.inventory.pods}
+        if not self.acts:
+            is_healthy = self.current_diagnosis.verdict is Verdict.HEALTHY
+            return roles | {On.READINESS_ONCE: is_healthy and self.mode == "preconditions"}
+        roles[On.ACTS_ONCE] = True
+        if self.mode == "abort" and self.has_moved_files:
+            return roles | {On.ROLLBACK_ONCE: True, On.ROLLED_BACK: self.rebuild.pods}
+
+        work = self.work
+        roles[On.STOPPED] = () if work.stops_all else work.replaced
+        roles[On.REPLACED] = work.replaced
+        roles[On.REMOVAL_ONCE] = bool(work.replacements or work.removals)
+        roles[On.QUOTA_ONCE] = work.frees_space
+        roles[On.ALARM_ONCE] = work.frees_space or work.disarms_corrupt
+        if work.repairs and not work.forecast:
+            is_serving = self.survey.replicas[work.kept[0]].is_serving and not work.stops_all
+            roles[On.SERVING_SOURCE if is_serving else On.STARTED_SOURCE] = work.kept[:1]
+        if work.rebuild is None:
+            return roles | {On.START_ONCE: bool(work.start)}
+
+        roles[On.RESTORED_START_ONCE] = bool(work.start)
+        roles[On.RESTORED] = [name for name in work.rebuild.pods if name in work.kept]
+        if work.stops_all:
+            roles[On.RETENTION_ONCE] = self.survey.workload.deletes_claims_when_scaled
+            roles[On.STOP_ONCE] = True
+            roles[On.INSTALLED] = work.rebuild.pods
+        if work.forecast:
+            roles[On.STAGED] = work.rebuild.pods
+            roles[On.SANDBOX] = work.rebuild.pods[:1]
+        return roles

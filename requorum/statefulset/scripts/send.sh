@@ -1,0 +1,50 @@
+#!/bin/sh
+# Send the files of some directories in blocks, each with its checksum.
+# The first line of the input lists the blocks that the receiver has. Those and the blocks of zeros are only announced.
+# Usage: send.sh BLOCK_SIZE SUM_OF_ZEROS [LABEL DIRECTORY]...
+set -eu
+block_size=$1
+zeros=$2
+shift 2
+read -r known
+block=$WORK/block.$$
+trap 'rm -f "$block"' EXIT
+
+send_file() {
+    size=$(stat -L -c %s "$2")
+    echo "file $1 $size"
+    number=0
+    while [ $((number * block_size)) -lt "$size" ]; do
+        # A running etcd may write meanwhile, so the block is read only once.
+        dd if="$2" of="$block" bs="$block_size" skip="$number" count=1 2> "$WORK/errors" || {
+            cat "$WORK/errors" >&2
+            exit 1
+        }
+        sum=$(sha256sum < "$block")
+        sum=${sum%% *}
+        case " $known " in
+            *" $1:$number:$sum "*) echo "same $number" ;;
+            *) send_block ;;
+        esac
+        number=$((number + 1))
+    done
+}
+
+send_block() {
+    if [ "$sum" = "$zeros" ]; then
+        echo "zeros $number"
+    else
+        echo "block $number $(stat -c %s "$block") $sum"
+        cat "$block"
+    fi
+}
+
+while [ $# -gt 0 ]; do
+    for file in "$2"/db "$2"/*.snap.db "$2"/*.snap "$2"/*.wal "$2"/*.broken; do
+        case ${file##*/} in
+            *[!A-Za-z0-9._-]*) ;;
+            *) [ ! -f "$file" ] || send_file "$1/${file##*/}" "$file" ;;
+        esac
+    done
+    shift 2
+done

@@ -1,0 +1,31 @@
+"""Verify the recovered cluster, and leave the StatefulSet as it was."""
+
+from __future__ import annotations
+
+from requorum.statefulset.api import (
+    ACTS,
+    On,
+    StatefulSet,
+    action,
+    note_each,
+    postcondition,
+    step,
+    wait_for,
+)
+
+
+@step(80, "Verify that all members have the same data", on=On.ACTS_ONCE, when=ACTS)
+def test_members_agree(statefulset: StatefulSet) -> None:
+    """Each member hashes its keys at the same revision."""
+    with postcondition("every member serves the same data"):
+        wait_for(lambda: statefulset.check_agreement(statefulset.work.final_members), [], statefulset.start_seconds)
+
+
+@step(81, "Remove Requorum's pods and marker", on=On.ACTS_ONCE, when=ACTS)
+def test_clean_up(statefulset: StatefulSet) -> None:
+    """The old files stay on the volumes."""
+    with action("remove the pods, the marker and the lock") as executor:
+        executor.apply(statefulset.operations.finish())
+    with postcondition("the marker is gone"):
+        assert statefulset.marker() is None
+    note_each(statefulset.advice(), topic="manual-task")

@@ -1,0 +1,131 @@
+"""Run Requorum on a StatefulSet as a user with a namespaced Role, and judge the result with etcd and Kubernetes."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from lab import wait
+from lab.statefulset import Etcd
+
+PROJECT = Path(__file__).parents[3]
+
+
+class User:
+    """Fills a cluster, writes its inventory, and remembers its keys and its spec."""
+
+    def __init__(self, etcd: Etcd, directory: Path, megabytes: int = 0) -> None:
+        self.etcd = etcd
+        self.directory = directory
+        self.name = etcd.namespace.name
+        self.inventory = directory / "prod.yaml"
+        self.keys = etcd.fill(megabytes=megabytes)
+        self.spec = etcd.statefulset()["spec"]
+        self.output = ""
+        arguments = etcd.init_arguments(self.inventory)
+        if etcd.options.flavour != "plain":  # These images have their own tools.
+            at = arguments.index("--tools-image")
+            del arguments[at : at + 2]
+        self.python("requorum", *arguments)
+
+    def start(self, *arguments: str) -> subprocess.Popen[str]:
+        return subprocess.Popen(
+            [sys.executable, "-m", *arguments],
+            cwd=self.directory,
+            env=self.etcd.namespace.environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
+        )
+
+    def finish(self, process: subprocess.Popen[str], exit: int = 0) -> str:
+        """Wait for a command, and return its output on one line."""
+        self.output, _ = process.communicate(timeout=900)
+        print(f"$ {shlex.join(process.args[2:])}\n{self.output}", flush=True)
+        assert process.returncode == exit, self.output
+        assert "Traceback" not in self.output
+        return " ".join(self.output.split())
+
+    def python(self, *arguments: str, exit: int = 0) -> str:
+        return self.finish(self.start(*arguments), exit)
+
+    def command(self, verb: str, *flags: str) -> list[str]:
+        confirmation = ["--confirm", self.name] if verb in ("recover", "abort") else []
+        return ["requorum", verb, "-i", "prod.yaml", *confirmation, *flags]
+
+    def run(self, verb: str, *flags: str, exit: int = 0) -> str:
+        return self.python(*self.command(verb, *flags), exit=exit)
+
+    def pytest(self, folder: str, *flags: str, exit: int = 0) -> str:
+        arguments = [str(PROJECT / folder), "--inventory=prod.yaml", "--reports=reports", *flags]
+        return self.python("pytest", *arguments, exit=exit)
+
+    def advised(self, start: str) -> list[str]:
+        """Return the last command of the last output that begins with these words."""
+        return shlex.split(re.findall(rf"^ +({start} .*)$", self.output, re.M)[-1])
+
+    def follow(self) -> str:
+        """Paste the command that a refusal has printed."""
+        return self.python(*self.advised("python -m requorum recover")[2:])
+
+    def recover_until(self, is_reached: Callable[[dict], bool], *flags: str) -> subprocess.Popen[str]:
+        """Start a recovery, and suspend it once its journal has a matching record. It may end before that."""
+        earlier = set(self.journals())
+        process = self.start(*self.command("recover", *flags))
+        read = 0
+
+        def has_record() -> bool:
+            nonlocal read
+            for journal in set(self.journals()) - earlier:
+                with journal.open("rb") as file:
+                    file.seek(read)
+                    while (line := file.readline()).endswith(b"\n"):
+                        read += len(line)
+                        if is_reached(json.loads(line)):
+                            os.killpg(process.pid, signal.SIGSTOP)
+                            return True
+            return process.poll() is not None
+
+        wait.until(has_record, "the recovery reaches the record", within=600, every=0.02)
+        return process
+
+    def kill(self, process: subprocess.Popen[str]) -> None:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        self.finish(process, -signal.SIGKILL)
+
+    def journals(self) -> list[Path]:
+        return sorted(self.directory.glob("*/*/*/journal.jsonl"))
+
+    def scale(self, replicas: int) -> None:
+        self.etcd.namespace.admin("scale", "statefulset/etcd", f"--replicas={replicas}")
+        wait.until(lambda: len(self.etcd.namespace.pods()) == replicas, "the pods are scaled", within=120, every=0.5)
+
+    def assert_nothing_left(self) -> None:
+        statefulset = self.etcd.statefulset()
+        assert statefulset["spec"] == self.spec
+        annotations = set(statefulset["metadata"].get("annotations", ())) - {"requorum/restored"}
+        assert [name for name in annotations if name.startswith("requorum/")] == []
+        pods = self.etcd.namespace.pods()
+        assert [name for name, pod in pods.items() if "requorum/statefulset" in pod["metadata"]["labels"]] == []
+
+    def assert_recovered(self) -> None:
+        self.assert_nothing_left()
+        self.etcd.wait_whole()
+        for member in self.etcd.members:
+            assert self.etcd.read_all(member, "/app/") == self.keys
+
+
+def begins(function: str) -> Callable[[dict], bool]:
+    """Match the record with which a step begins."""
+    return lambda record: record["kind"] == "step-began" and record["step"].startswith(function)
