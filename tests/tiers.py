@@ -62,6 +62,8 @@ DEPENDS_ON_PYTHON = (
 
 SECONDS_PER_TEST = {
     "tests/rehearsal/test_kube*": 480,
+    "tests/rehearsal/statefulset/test_lab.py": 90,
+    "tests/rehearsal/statefulset/*": 200,
     "tests/rehearsal/test_engines.py": 200,
     "tests/rehearsal/test_runtimes.py": 200,
     "tests/rehearsal/test_layouts.py": 120,

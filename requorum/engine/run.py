@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import KW_ONLY, dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -57,6 +57,7 @@ class Run(BaseRun):
 
     survey: Mapping[str, HostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the etcd hosts, in inventory order."""
+    _: KW_ONLY
     client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
     platforms: Sequence[Platform[Run]] = ()

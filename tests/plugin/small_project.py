@@ -51,7 +51,7 @@ with quick_imports():
     from requorum.engine.run import Run
     from requorum.engine.survey.surveyor import PendingRead
     from requorum.plugin import options
-from requorum.plugin.hosts.cluster import HostCluster
+    from requorum.plugin.hosts.cluster import HostCluster
     from requorum.problems import Problem
     from requorum.procedures import inspection
     from requorum.plugin.state import run_of

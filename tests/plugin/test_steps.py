@@ -61,7 +61,7 @@ def begin(tmp_path: Path) -> Iterator[Callable[[Mode], StepContext]]:
 
     def step(mode: Mode) -> StepContext:
         found = Diagnosis(Verdict.LOST, ("as the test says",), survivor="a")
-        run = Run(mode, load(file), tmp_path, "run", "op@here", os.getpid(), (), {}, found)
+        run = Run(mode, load(file), tmp_path, "run", "op@here", os.getpid(), (), {}, diagnosis=found)
         at = StepContext(run, "test_x[a]", "a")
         set_current_step(at)
         return at

@@ -50,7 +50,8 @@ READY = "Every precondition that can be evaluated on a healthy cluster is met."
 def run(folder: Path, verdict: Verdict, *survey: HostFacts) -> Run:
     (folder / "journal.jsonl").touch()
     found = Diagnosis(verdict, (), survivor=name(0), members=(name(0),))
-    return Run("recovery", inventory(), folder, "run", "op@here", os.getpid(), (), {f.name: f for f in survey}, found)
+    hosts = {host.name: host for host in survey}
+    return Run("recovery", inventory(), folder, "run", "op@here", os.getpid(), (), hosts, diagnosis=found)
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ GONE = UnreachableHost(name(2), "no route", "")
 
 def run(folder: Path, *hosts: HostFacts | UnreachableHost) -> Run:
     survey = {facts.name: facts for facts in hosts}
-    return Run("checks", inventory(), folder, "run", "op@here", 1, (), survey, diagnose(inventory(), survey))
+    return Run("checks", inventory(), folder, "run", "op@here", 1, (), survey, diagnosis=diagnose(inventory(), survey))
 
 
 @pytest.mark.parametrize("role", [Role.REACHED, Role.MEMBERS])
