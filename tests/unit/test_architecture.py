@@ -69,9 +69,8 @@ def test_only_the_executor_applies_changes() -> None:
 
 def test_steps_and_checks_import_only_the_api() -> None:
     for path in files("runbook", "checks"):
-        assert {name for name in imports(path) if name.partition(".")[0] not in sys.stdlib_module_names} <= {
-            "requorum.api"
-        }, path
+        api = "requorum.statefulset.api" if path.parent.name == "statefulset" else "requorum.api"
+        assert {name for name in imports(path) if name.partition(".")[0] not in sys.stdlib_module_names} <= {api}, path
 
 
 def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> None:

@@ -85,6 +85,7 @@ def test_a_plain_recovery_imports_no_subject_that_it_does_not_need(tmp_path: Pat
     unneeded = [import_module(f"requorum.{name}").__name__ for name in UNNEEDED]  # a renamed module must not pass
     assert "requorum.runtimes.systemd" in imported
     assert [name for name in (*unneeded, "jinja2") if name in imported] == []
+    assert [name for name in imported if "statefulset" in name] == []
 
 
 def test_every_import_within_a_function_resolves() -> None:

@@ -1,0 +1,94 @@
+"""Run the rules on volumes that a test describes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.facts.machine.disk import Room
+from requorum.problems import Problem
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.diagnose import diagnose_statefulset
+from requorum.statefulset.rules.work import Forecast, Work
+from tests.unit.statefulset.builders import volume
+
+
+@dataclass
+class FakeInspector:
+    """Like the real one, it knows only the volumes that the rules have asked it to read."""
+
+    contents: dict[str, Volume]
+    other_history: tuple[str, ...] = ()
+    """The pods whose data contradicts that of the rest."""
+    request: str = ""
+    predicted: Forecast | None = None
+
+    def __post_init__(self) -> None:
+        self._read: dict[str, Volume] = {}
+
+    def volumes(self, replicas: Sequence[Replica]) -> dict[str, Volume]:
+        assert not any(replica.node_error for replica in replicas), "no pod can start on an unreachable node"
+        volumes = {replica.name: self.contents[replica.name] for replica in replicas}
+        self._read |= volumes
+        return volumes
+
+    def rooms(self, replicas: Sequence[Replica]) -> dict[str, Room]:
+        listings = {replica.name: self.contents[replica.name].listing for replica in replicas}
+        return {name: listing.room for name, listing in listings.items() if listing}
+
+    def served(self, replica: Replica) -> Volume:
+        assert replica.is_serving
+        return self.contents[replica.name]
+
+    def shares_history(self, name: str, other: str) -> bool | None:
+        assert other in self._read
+        return self._compare(name, other)
+
+    def shares_served_history(self, name: str, serving: Replica) -> bool | None:
+        assert serving.is_serving
+        return self._compare(name, serving.name)
+
+    def identify_request(self) -> str:
+        return self.request
+
+    def forecast(self, sources: Sequence[str], decisions: Decisions) -> Forecast:
+        if self.predicted:
+            return self.predicted
+        revision = max(self._read[name].highest_revision for name in sources)
+        return Forecast("the volumes", revision, key_count=100, size=1 << 20, highest_revision=revision)
+
+    def _compare(self, name: str, other: str) -> bool | None:
+        if min(self._read[name].revision, self.contents[other].revision) <= 1:
+            return None
+        return (name in self.other_history) == (other in self.other_history)
+
+
+def diagnose(
+    survey: Survey, volumes: dict[int, Volume] | None = None, decisions: Decisions = UNDECIDED, **evidence: Any
+) -> Diagnosis:
+    """Return the diagnosis. A member has intact data, unless `volumes` has its number."""
+    contents = {}
+    for number, replica in enumerate(survey.replicas.values()):
+        intact = volume(number, voters=len(survey.replicas))
+        if replica.is_serving:
+            intact = volume(number, voters=len(survey.replicas), revision=replica.revision)
+        contents[replica.name] = (volumes or {}).get(number, intact)
+    return diagnose_statefulset(survey, decisions, FakeInspector(contents, **evidence), "r2", "recovery")
+
+
+def work_of(diagnosis: Diagnosis) -> Work:
+    """Return the work, and assert that it may go ahead."""
+    assert diagnosis.may_continue, diagnosis.problems
+    return diagnosis.plan(Work)
+
+
+def refusal(diagnosis: Diagnosis, code: str) -> Problem:
+    """Return the first problem with a code, and assert that nothing would be changed."""
+    assert not diagnosis.may_continue, diagnosis.plan(Work)
+    assert diagnosis.plan(Work) == Work()
+    assert code in [problem.code for problem in diagnosis.problems], diagnosis.problems
+    return next(problem for problem in diagnosis.problems if problem.code == code)

@@ -1,0 +1,137 @@
+"""The marker is a stored format, from which any machine can resume a recovery or roll it back."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.remote import RemoteError
+from requorum.statefulset.facts.marker import Rebuild, Replacement, Restored, parse_marker
+from requorum.statefulset.rules.abort import plan_rollback
+from tests.unit.statefulset.builders import (
+    PLAIN,
+    PODS,
+    absent,
+    held,
+    leaderless,
+    marker,
+    rebuilding,
+    serving,
+    survey,
+    workload,
+)
+from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+
+STORED = """{
+  "recovery": "r1", "operator": "ada@desk", "size": 3, "replicas": 3, "deleted_claims": true, "plan": "9f",
+  "replacements": [{"pod": "etcd-2", "reason": "It has no volume yet.", "old_id": "a2", "discards_writes": true}],
+  "rebuild": {
+    "name": "r1", "pods": ["etcd-0", "etcd-1"], "sources": ["etcd-0"], "discarded": ["etcd-1"],
+    "request": "restore of ab", "loss": "None.", "stage": "installing", "holders": ["u0", "u1"],
+    "restored": {
+      "cluster_id": "c2", "revision": 1400, "key_count": 100, "hashes": [7, 8], "keys_digest": "d1",
+      "size": 4096, "bump": 1000
+    }
+  },
+  "is_past_no_return": true
+}"""
+"""Never edit this. Later releases must read what this one has stored."""
+MEANT = marker(
+    deleted_claims=True,
+    plan="9f",
+    replacements=(Replacement("etcd-2", "It has no volume yet.", "a2", discards_writes=True),),
+    rebuild=Rebuild(
+        name="r1",
+        pods=("etcd-0", "etcd-1"),
+        sources=("etcd-0",),
+        discarded=("etcd-1",),
+        request="restore of ab",
+        loss="None.",
+        stage="installing",
+        holders=("u0", "u1"),
+        restored=Restored("c2", 1400, key_count=100, hashes=(7, 8), keys_digest="d1", size=4096, bump=1000),
+    ),
+    is_past_no_return=True,
+)
+HELD = [held(0), held(1), held(2)]
+
+
+def parse(text):
+    return parse_marker(workload(metadata={"annotations": {"requorum/recovery": text}}))
+
+
+def test_a_stored_marker_is_read():
+    assert parse(STORED) == MEANT
+    assert parse_marker(PLAIN) is None
+
+
+@pytest.mark.parametrize("written", [marker(), rebuilding("stopping"), MEANT])
+def test_a_marker_is_read_as_it_was_written(written):
+    assert parse(written.text()) == written
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["", "[]", "{}", "null", STORED.replace("installing", "later"), json.dumps(json.loads(STORED) | {"size": "3"})],
+    ids=["empty", "a list", "no fields", "null", "an unknown stage", "a wrong type"],
+)
+def test_a_malformed_marker_is_not_taken_for_none(text):
+    with pytest.raises(RemoteError, match="requorum/recovery"):
+        parse(text)
+
+
+@pytest.mark.parametrize("stage", ["stopping", "installing", "starting"])
+def test_a_rebuild_is_resumed_with_its_token_even_if_the_volumes_look_intact(stage):
+    work = work_of(diagnose(survey(*HELD, marker=rebuilding(stage))))
+    assert work.rebuild.token == "requorum-r1"
+    assert work.rebuild.stage == stage
+    assert work.start == PODS
+
+
+def test_restored_members_that_serve_are_not_stopped_again():
+    work = work_of(diagnose(survey(serving(0), serving(1), held(2), marker=rebuilding("starting"))))
+    assert not work.stops_all
+    assert work.restarted == ("etcd-2",)
+
+
+def test_a_begun_replacement_is_finished():
+    begun = marker(replacements=(Replacement("etcd-2", "You have asked for that.", "a2"),))
+    diagnosis = diagnose(survey(serving(0), serving(1), held(2), marker=begun))
+    assert diagnosis.verdict is Verdict.UNFINISHED
+    assert work_of(diagnosis).replaced == ("etcd-2",)
+
+
+def test_a_half_installed_rebuild_takes_no_other_snapshot():
+    refusal(diagnose(survey(*HELD, marker=rebuilding("installing")), request="restore of cd"), "restore-other-snapshot")
+
+
+def test_a_begun_rollback_must_be_finished():
+    refusal(diagnose(survey(*HELD, marker=rebuilding("aborting"))), "abort-incomplete")
+
+
+def test_there_is_nothing_to_abort_without_a_marker():
+    assert not plan_rollback(survey(*map(serving, range(3)))).actions
+
+
+@pytest.mark.parametrize("stage", ["stopping", "installing", "starting", "aborting"])
+def test_abort_works_until_the_restored_cluster_starts(stage):
+    plan = plan_rollback(survey(leaderless(0), held(1), held(2), marker=rebuilding(stage)))
+    assert plan.problems == ()
+    assert plan.actions
+    assert plan.left
+
+
+@pytest.mark.parametrize(
+    "cluster",
+    [
+        pytest.param(survey(serving(0), serving(1), held(2), marker=rebuilding("starting")), id="it serves"),
+        pytest.param(survey(held(0, "new"), absent(1), held(2), marker=rebuilding("installing")), id="it may have run"),
+        pytest.param(survey(serving(0), serving(1), held(2), marker=marker(is_past_no_return=True)), id="a repair"),
+    ],
+)
+def test_abort_is_refused_afterwards(cluster):
+    plan = plan_rollback(cluster)
+    assert [problem.code for problem in plan.problems] == ["abort-too-late"]
+    assert not plan.actions

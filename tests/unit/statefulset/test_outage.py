@@ -1,0 +1,143 @@
+"""Without quorum, the mildest way is taken, and no loss goes unconfirmed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.facts.machine.disk import Room
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.outage import check_no_greater_loss
+from requorum.statefulset.rules.work import Forecast, Work
+from tests.unit.statefulset.builders import (
+    EMPTY,
+    PODS,
+    REVISION,
+    absent,
+    crashing,
+    leaderless,
+    listing,
+    pod,
+    serving,
+    survey,
+    volume,
+    workload,
+)
+from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+
+STOPPED = survey(*map(absent, range(3)))
+TWO_EMPTY = {1: EMPTY, 2: EMPTY}
+COMPLETE = Forecast("the volumes", REVISION, key_count=100, size=1 << 20, highest_revision=REVISION)
+LOSSY = replace(COMPLETE, revision=390, losses=("Some writes are lost.",), needs=Decisions(accept_loss=True))
+
+
+@pytest.mark.parametrize("size", [1, 3, 5])
+def test_intact_members_are_only_started(size):
+    cluster = survey(*map(absent, range(size)))
+    diagnosis = diagnose(cluster)
+    assert diagnosis.verdict is Verdict.RESTARTABLE
+    assert work_of(diagnosis) == Work(start=tuple(cluster.replicas), kept=tuple(cluster.replicas))
+
+
+def test_an_intact_majority_starts_without_the_emptied_member():
+    work = work_of(diagnose(STOPPED, {0: EMPTY}))
+    assert work.rebuild is None
+    assert work.start == ("etcd-1", "etcd-2")
+    assert work.replaced == ("etcd-0",)
+
+
+@pytest.mark.parametrize(("size", "sources"), [(3, ("etcd-0",)), (5, ("etcd-0", "etcd-1"))])
+def test_a_minority_is_restored_into_every_volume(size, sources):
+    cluster = survey(*map(crashing, range(size)))
+    diagnosis = diagnose(cluster, dict.fromkeys(range(len(sources), size), EMPTY))
+    rebuild = work_of(diagnosis).rebuild
+    assert diagnosis.verdict is Verdict.LOST
+    assert rebuild.sources == sources
+    assert rebuild.pods == tuple(cluster.replicas)
+
+
+def test_a_bootstrapped_majority_without_writes_is_not_started():
+    work = work_of(diagnose(STOPPED, {0: volume(0, revision=1, last=(9, 20)), 1: volume(1, revision=1, last=(9, 20))}))
+    assert work.rebuild.sources == ("etcd-2",)
+
+
+def test_a_damaged_volume_that_is_ahead_is_salvaged():
+    ahead = volume(2, revision=REVISION + 50, damage=("Its WAL is missing.",))
+    assert "etcd-2" in work_of(diagnose(STOPPED, {2: ahead})).rebuild.sources
+
+
+def test_two_histories_need_a_survivor():
+    refusal(diagnose(STOPPED, other_history=("etcd-2",)), "split-history")
+    diagnosis = diagnose(STOPPED, decisions=Decisions(survivor="etcd-2"), other_history=("etcd-2",))
+    assert work_of(diagnosis).rebuild.sources == ("etcd-2",)
+    assert "etcd-0, etcd-1" in diagnosis.loss
+
+
+def test_a_volume_that_cannot_be_mounted_must_be_declared_lost():
+    cluster = survey(leaderless(0), crashing(1), absent(2, pod=pod(2), node_error="no route to host"))
+    advised = refusal(diagnose(cluster, {1: EMPTY}), "host-not-declared-lost").decisions
+    assert advised == Decisions(lost=("etcd-2",))
+    work = work_of(diagnose(cluster, {1: EMPTY}, advised))
+    assert work.rebuild.pods == work.restarted == ("etcd-0", "etcd-1")
+
+
+def test_a_readable_volume_is_salvaged_even_if_it_is_declared_lost():
+    assert work_of(diagnose(STOPPED, TWO_EMPTY, Decisions(lost=("etcd-0",)))).rebuild.sources == ("etcd-0",)
+
+
+@pytest.mark.parametrize(
+    ("fields", "code"),
+    [
+        ({"room": Room(1 << 20)}, "data-no-space"),
+        ({"work_room": Room(1 << 20)}, "snapshot-no-space"),
+        ({"version": "3.6.4", "can_restore": False}, "etcdutl-missing"),
+        ({"version": "3.3.27"}, "etcd-version-unsupported"),
+    ],
+)
+def test_a_rebuild_that_could_not_finish_does_not_begin(fields, code):
+    assert refusal(diagnose(STOPPED, {1: EMPTY, 2: Volume(listing(**fields))}), code).host == "etcd-2"
+
+
+@pytest.mark.parametrize(
+    ("evidence", "code"),
+    [
+        ({"predicted": LOSSY}, "replay-would-lose-data"),
+        ({"predicted": replace(LOSSY, sha256="ab"), "request": "restore of ab"}, "restore-would-lose-data"),
+    ],
+)
+def test_a_known_loss_must_be_accepted(evidence, code):
+    advised = refusal(diagnose(STOPPED, TWO_EMPTY, **evidence), code).decisions
+    accepted = diagnose(STOPPED, TWO_EMPTY, advised, **evidence)
+    assert work_of(accepted).stops_all
+    assert "Some writes are lost." in accepted.loss
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "stopped"),
+    [
+        pytest.param(COMPLETE, replace(COMPLETE, revision=399), id="an earlier revision"),
+        pytest.param(COMPLETE, replace(COMPLETE, losses=("Some writes are lost.",)), id="a new loss"),
+        pytest.param(LOSSY, replace(LOSSY, highest_revision=500), id="more discarded writes"),
+        pytest.param(LOSSY, replace(LOSSY, key_count=60), id="fewer keys at the same revision"),
+    ],
+)
+def test_a_greater_loss_after_the_stop_ends_the_run(confirmed, stopped):
+    problems = check_no_greater_loss(confirmed, stopped, was_serving=False)
+    assert [problem.code for problem in problems] == ["verdict-changed"]
+
+
+def test_the_confirmed_loss_and_later_writes_that_are_kept_do_not_end_it():
+    later = replace(COMPLETE, revision=410, highest_revision=410, key_count=90)
+    assert check_no_greater_loss(COMPLETE, later, was_serving=True) == []
+    assert check_no_greater_loss(LOSSY, LOSSY, was_serving=False) == []
+
+
+def test_repeating_a_restore_discards_no_later_writes():
+    restored = workload(metadata={"annotations": {"requorum/restored": "restore of ab as cluster c1 at revision 400"}})
+    unchanged = survey(*map(serving, range(3)), of=restored)
+    assert work_of(diagnose(unchanged, request="restore of ab")) == Work(kept=PODS)
+    written = survey(*(serving(number, revision=401) for number in range(3)), of=restored)
+    refusal(diagnose(written, decisions=Decisions(accept_loss=True), request="restore of ab"), "restore-already-done")

@@ -1,0 +1,112 @@
+"""With quorum, a member is replaced only if the serving cluster has all of its data."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.facts.machine.disk import Room
+from requorum.statefulset.facts.marker import Replacement
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.work import Work
+from tests.unit.statefulset.builders import EMPTY, PODS, REVISION, crashing, listing, marker, serving, survey, volume
+from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+
+ONE_DOWN = survey(serving(0), serving(1), crashing(2))
+HEALTHY = survey(*map(serving, range(3)))
+
+
+def beside_new_quorum(revision, **fields):
+    """Two emptied pods have bootstrapped a cluster with the old ID. etcd-2 has the real data."""
+    return survey(serving(0, revision=revision), serving(1, revision=revision), crashing(2), **fields)
+
+
+def test_a_healthy_cluster_needs_no_work():
+    diagnosis = diagnose(HEALTHY)
+    assert diagnosis.verdict is Verdict.HEALTHY
+    assert work_of(diagnosis) == Work(kept=PODS)
+
+
+@pytest.mark.parametrize(
+    "broken",
+    [
+        pytest.param(EMPTY, id="empty"),
+        pytest.param(volume(2, member_id=0xDEAD), id="an earlier ID"),
+        pytest.param(volume(1), id="the ID of another member"),
+        pytest.param(volume(2, damage=("Its WAL is truncated.",)), id="damaged"),
+        pytest.param(volume(2, listing=listing(stored_id="")), id="an empty member_id"),
+        pytest.param(volume(2, listing=listing(has_removal_log=True)), id="member_removal.log"),
+    ],
+)
+def test_only_the_broken_member_is_replaced(broken):
+    diagnosis = diagnose(ONE_DOWN, {2: broken})
+    work = work_of(diagnosis)
+    assert diagnosis.verdict is Verdict.DEGRADED
+    assert work.replaced == work.restarted == ("etcd-2",)
+    assert not work.stops_all
+
+
+def test_a_removed_member_is_replaced():
+    cluster = survey(serving(0, listed=(0, 1)), serving(1, listed=(0, 1)), crashing(2))
+    [replacement] = work_of(diagnose(cluster)).replacements
+    assert replacement.pod == "etcd-2"
+    assert "removed" in replacement.reason
+
+
+def test_a_new_member_needs_room_beside_the_old_files():
+    refusal(diagnose(ONE_DOWN, {2: Volume(listing(room=Room(1 << 20)))}), "data-no-space")
+
+
+@pytest.mark.parametrize("revision", [1, 5, REVISION + 100])
+def test_a_new_quorum_does_not_displace_the_real_data(revision):
+    refusal(diagnose(beside_new_quorum(revision), other_history=("etcd-2",)), "split-history")
+
+
+@pytest.mark.parametrize("revision", [1, 5])
+def test_a_new_quorum_does_not_displace_a_damaged_database(revision):
+    damaged = volume(2, revision=0, has_writes=True, last=(2, 410), damage=("Its database is damaged.",))
+    problem = refusal(diagnose(beside_new_quorum(revision), {2: damaged}), "split-history")
+    assert problem.decisions.survivor not in ("etcd-0", "etcd-1"), "the advised command discards the real data"
+
+
+def test_a_new_quorum_does_not_displace_a_member_whose_replacement_has_begun():
+    begun = marker(replacements=(Replacement("etcd-2", "It has been removed.", "a2"),))
+    refusal(diagnose(beside_new_quorum(1, marker=begun)), "split-history")
+
+
+@pytest.mark.parametrize("revision", [1, 5])
+def test_the_advised_survivor_rebuilds_from_the_real_data(revision):
+    cluster = beside_new_quorum(revision)
+    advised = refusal(diagnose(cluster, other_history=("etcd-2",)), "split-history").decisions
+    rebuild = work_of(diagnose(cluster, decisions=advised, other_history=("etcd-2",))).rebuild
+    assert rebuild.sources == ("etcd-2",)
+    assert rebuild.pods == PODS
+
+
+def test_choosing_the_new_quorum_names_the_loss():
+    diagnosis = diagnose(beside_new_quorum(5), decisions=Decisions(survivor="etcd-0"), other_history=("etcd-2",))
+    assert work_of(diagnosis).replaced == ("etcd-2",)
+    assert "etcd-2" in diagnosis.loss
+
+
+def test_ready_pods_with_different_data_need_a_survivor():
+    diagnosis = diagnose(survey(serving(0, revision=2), serving(1, revision=2), serving(2)))
+    assert refusal(diagnosis, "split-history").decisions == Decisions(survivor="etcd-2")
+
+
+def test_a_requested_replacement_must_leave_a_quorum():
+    assert work_of(diagnose(HEALTHY, decisions=Decisions(replace=("etcd-1",)))).replaced == ("etcd-1",)
+    refusal(diagnose(ONE_DOWN, decisions=Decisions(replace=("etcd-1",))), "quorum-depends-on-replaced-member")
+
+
+def test_a_member_without_a_pod_is_removed_only_if_it_is_declared_lost():
+    cluster = survey(*(serving(number, listed=(0, 1, 2, 3)) for number in range(3)))
+    refusal(diagnose(cluster), "member-not-in-inventory")
+    assert work_of(diagnose(cluster, decisions=Decisions(lost=("a3",)))).removals == (0xA3,)
+
+
+def test_a_full_quota_is_repaired_unless_the_current_keys_fill_it():
+    cluster = survey(*(serving(number, alarms=("memberID:160 alarm:NOSPACE",)) for number in range(3)))
+    assert work_of(diagnose(cluster)) == Work(frees_space=True, kept=PODS)
+    refusal(diagnose(cluster, {0: volume(0, live_size=2 << 30)}), "quota-full")
