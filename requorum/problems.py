@@ -61,7 +61,7 @@ class Problem:
     decisions: Decisions = UNDECIDED
     """The flags with which the run can continue. A refusal adds those of all its problems to one command."""
     evidence: Evidence | None = None
-    """Why a member or its data may be given up. Without it, such `decisions` are withheld, together with their remedy."""
+    """What justifies discarding a member or its data. Without it, such `decisions` are withheld, together with their remedy."""
 
     def __post_init__(self) -> None:
         if not may_advise(self.decisions, self.evidence):

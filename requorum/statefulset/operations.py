@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change
 from requorum.engine.roles import CONTROL_NODE
+from requorum.etcd.versions import capabilities
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.changes.files import (
     FetchSnapshot,
@@ -109,7 +110,7 @@ class Operations:
         # The members join in the order of their names, and an earlier one may have become the leader.
         voters = (*work.kept, *(name for name in work.replaced if name != member))
         directories = Directories.of(workload, member, self.run.name)
-        return [
+        changes: list[Change] = [
             MountVolume(member, workload),
             AddLearner(member, workload, voters),
             WriteFirstWal(member, workload, voters, directories),
@@ -118,6 +119,10 @@ class Operations:
             StartMember(member, workload),
             Promote(member, workload, voters, self.run.database_size),
         ]
+        has_login = self.run.inventory.etcd.auth or workload.settings(member).has_root_password
+        if has_login and self.run.version and not capabilities(self.run.version).loads_received_auth:
+            changes.append(StartMember(member, workload))  # This version refuses every login until it is restarted.
+        return changes
 
     # A rebuild
 

@@ -48,7 +48,7 @@ class Etcdctl:
 
     def run(self, *words: str, seconds: int = 5, host: str = "") -> str:
         """Return the output of a command that is sent to this member, or from its pod to `host`."""
-        has_shell = self._has_password
+        has_shell = self._needs_shell
         etcdctl = [*self._command(host, seconds, has_shell=has_shell), *words]
         start = ["exec", self.pod.name, "-c", self.pod.container["name"]]
         shown = harmless(shlex.join(["kubectl", *start, "--", *etcdctl]))
@@ -117,7 +117,13 @@ class Etcdctl:
             raise self._failure(words, error.found) from None
 
     @property
-    def _has_password(self) -> bool:
+    def _needs_shell(self) -> bool:
+        """A shell has to pass a password on, or to remove endpoints that may lead to another member."""
+        endpoints = self.settings.values.get("etcdctl-endpoints", "localhost")
+        if "," in endpoints or not any(own in endpoints for own in (self.pod.name, "localhost", "127.0.0.1")):
+            return True
+        if "ETCDCTL_USER" in self.settings.variables:
+            return False
         return self.settings.has_root_password or bool(self.auth and self.auth.password_source)
 
     @property

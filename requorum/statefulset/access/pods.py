@@ -17,7 +17,7 @@ from requorum.threads import map_concurrently
 
 START_SECONDS = 180
 """Enough to attach a volume to another node and to pull an image."""
-_HOPELESS = (*PULL_FAILURES, "CreateContainerConfigError", "CreateContainerError", "RunContainerError", "StartError")
+_HOPELESS = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError", "StartError")
 TOOLS_ADVICE = (
     "If etcd's image has no shell, set `statefulset.tools_image` in the inventory to an image with a static BusyBox, "
     "such as busybox:musl. The nodes must be able to pull it."
@@ -36,6 +36,9 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) ->
         pod = kubectl.unrecorded.pods().get(name)
         if pod is None or pod.is_terminating or not pod.is_ours:
             raise RemoteError(member, expected=expected, found="It was deleted.", advice="Run the same command again.")
+        if pod.holdup.reason in PULL_FAILURES:
+            advice = "Correct that image in the StatefulSet, or `statefulset.tools_image` in the inventory. Then rerun."
+            raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=advice)
         if pod.has_ended or pod.holdup.reason in _HOPELESS:
             raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=TOOLS_ADVICE)
         return "" if pod.is_running else str(pod.holdup) or "Pending"

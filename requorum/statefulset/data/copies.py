@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.bolt_pages import has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.comparison import share_history
@@ -135,6 +136,7 @@ def _may_have_writes(inspection: Inspection) -> bool:
 def _is_blank(database: Path) -> bool:
     """Return whether a file is what a failed bootstrap leaves: a few pages without a bucket for keys, and then zeros."""
     with database.open("rb") as file:
-        if b"key" in file.read(_NEW_DATABASE_BYTES):
+        head = file.read(_NEW_DATABASE_BYTES)
+        if b"key" in head or (any(head) and not has_both_metas(head)):
             return False
         return all(block.count(0) == len(block) for block in iter(partial(file.read, BLOCK_SIZE), b""))

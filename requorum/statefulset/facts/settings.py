@@ -20,6 +20,8 @@ _REFERENCE = re.compile(r"\$\((\w+)\)|\$\{(\w+)\}|\$(\w+)")
 _WORD = r"""((?:"[^"]*"|'[^']*'|[^\s;&|\\"'])+)"""
 _FLAG = re.compile(rf"""(?<![^\s"'])--?([a-z][a-z-]+)(?:(?:=|[ \t]+(?!-)){_WORD})?""")
 _ASSIGNMENT = re.compile(rf"(?:^|[;&]|-e?c |export )\s*([A-Za-z_]\w*)={_WORD}", re.MULTILINE)
+_COMMENT = re.compile(r"(?:^|\s)#.*$", re.MULTILINE)
+_BACKTICKS = re.compile("`([^`]*)`")
 _PROGRAM = re.compile(r"(?<!\S)(/\S+)/etcd(?=[\s\\]+-|\s*$)")
 _BITNAMI_VOLUME = "/bitnami/etcd"
 _ANY_ADDRESS = ("0.0.0.0", "::", "localhost")
@@ -118,6 +120,7 @@ def read_settings(container: Json, pod_fields: Mapping[str, str], overrides: Map
     variables = _read_environment(container, pod_fields)
     names = frozenset(variables)
     script = " ".join([*container.get("command", ()), *container.get("args", ())])
+    script = _BACKTICKS.sub(r"$(\1)", _COMMENT.sub("", script))
     for name, word in _ASSIGNMENT.findall(script):
         variables[name] = _expand(_unquote(word), variables)
 
@@ -127,13 +130,25 @@ def read_settings(container: Json, pod_fields: Mapping[str, str], overrides: Map
     for name, value in variables.items():
         if name.startswith(("ETCD_", "ETCDCTL_")) and value:
             values[name.removeprefix("ETCD_").lower().replace("_", "-")] = value
-    for flag, word in _FLAG.findall(script):
-        values[flag] = _expand(_unquote(word), variables) or "true"
+    values |= _read_flags(script, variables)
+    if "config-file" in values:  # etcd then ignores its flags and variables.
+        values["data-dir"] = UNKNOWN
     for flag, value in overrides.items():
         values[flag] = _expand(value, variables)
 
     directories = [path for path in _PROGRAM.findall(script) if f"{path}/etcd" not in values.values()]
     return Settings(values, names, bin_dir="".join(directories[-1:]))
+
+
+def _read_flags(script: str, variables: Mapping[str, str]) -> dict[str, str]:
+    """A script may start etcd in several branches. If they disagree on where the data is, that is unknown."""
+    flags: dict[str, str] = {}
+    for flag, word in _FLAG.findall(script):
+        value = _expand(_unquote(word), variables) or "true"
+        if flag in ("data-dir", "wal-dir", "name") and flags.get(flag, value) != value:
+            value = UNKNOWN
+        flags[flag] = value
+    return flags
 
 
 def _read_environment(container: Json, pod_fields: Mapping[str, str]) -> dict[str, str]:

@@ -79,7 +79,8 @@ class Volume:
 
     @property
     def highest_revision(self) -> int:
-        return self.revision + self.unapplied_writes
+        """The highest revision that its writes can reach; 0 if that is unknown."""
+        return self.revision + self.unapplied_writes if self.revision else 0
 
     @property
     def leftover(self) -> str:

@@ -23,7 +23,14 @@ from requorum.statefulset.facts.volume import Volume
 
 MOUNT_OBSTACLES = ("node-unreachable", "claim-pending", "volume-not-mounted")
 """The problems for which a member can be declared lost."""
-LASTING = ("image-pull-failed", "pod-out-of-memory", "claim-being-deleted", "node-unreachable")
+LASTING = (
+    "image-pull-failed",
+    "pod-out-of-memory",
+    "claim-being-deleted",
+    "node-unreachable",
+    "data-not-read",
+    "volume-full",
+)
 """The problems that a short wait does not resolve."""
 _STOP_CODES = (137, 143)
 
@@ -161,7 +168,7 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
 
     quoted = map(command, replica.log.errors[-2:])
     logs = survey.target.command("logs", pod.name, "-c", pod.container["name"])
-    remedy = lines("Correct what its log names, and rerun:", logs)
+    remedy = lines("Correct what its log names. The kubelet starts a failed container again within five minutes.", logs)
     if not pod.is_running:
         summary = lines(f"Its container exits with code {pod.last_exit.get('exitCode', 'unknown')}.", *quoted)
         return Problem("member-exits", replica.name, summary, remedy)
@@ -191,8 +198,10 @@ def check_login(survey: Survey) -> Iterator[Problem]:
             remedy = "Give root's password or certificate under `etcd.auth` in the inventory."
             yield Problem("auth-refused", replica.name, summary, remedy)
         elif NO_SHELL in replica.error:
-            summary = "Its image has no shell, so a password can be used only from another pod. A check creates none."
-            remedy = "Set ETCDCTL_USER in the container from a Secret, or give a certificate under `etcd.auth`."
+            summary = "Its image has no shell, so etcdctl needs another pod to connect. A check creates none."
+            remedy = (
+                "Use `requorum plan`, or give the container ETCDCTL_USER and only its own address in ETCDCTL_ENDPOINTS."
+            )
             yield Problem("auth-enabled", replica.name, summary, remedy)
         elif "executable file not found" in replica.error:
             yield Problem(

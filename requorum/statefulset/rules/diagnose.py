@@ -91,13 +91,18 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str) -> Work:
     start = rebuild.pods
     if rebuild.stage == "starting":
         start = tuple(name for name in rebuild.pods if not survey.replicas[name].is_running)
+    cluster_id = rebuild.restored.cluster_id if rebuild.restored else ""
+    joined = []
+    for replica in survey.serving:
+        if replica.name not in rebuild.pods and replica.status and f"{replica.status.cluster_id:x}" == cluster_id:
+            joined.append(replica.name)
     quota = survey.replicas[rebuild.pods[0]].settings.quota
     return Work(
         rebuild=rebuild,
         start=start,
         frees_space=rebuild.restored is not None and not has_room(rebuild.restored.size, quota),
-        replacements=survey.replacements,
-        kept=rebuild.pods,
+        replacements=tuple(late for late in survey.replacements if late.pod not in joined),
+        kept=(*rebuild.pods, *joined),
         lost=tuple(name for name in survey.replicas if name not in present),
     )
 

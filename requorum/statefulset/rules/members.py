@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import NOSPACE
 from requorum.diagnosis.wording import command, lines, rerun_with
@@ -92,20 +94,31 @@ def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisi
 
 
 def ask_for_survivor(finding: str, revisions: Mapping[str, int]) -> Problem:
-    """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster."""
-    furthest = max(revisions, key=revisions.__getitem__)
-    listed = [command(f"{name}: revision {revision or 'unknown'}") for name, revision in sorted(revisions.items())]
+    """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster.
+
+    A pod is recommended only if no other has any write. A revision of 0 is unknown.
+    """
+    ordered = sorted(revisions, key=lambda name: revisions[name] or math.inf)
+    listed = [command(f"{name}: revision {revisions[name] or 'unknown'}") for name in sorted(revisions)]
+    summary = lines(finding, *listed)
     remedy = (
-        f"Choose the data to keep with `--survivor POD`. No pod has a higher revision than {furthest}. "
-        "The other history is moved aside, and clients no longer see its writes."
+        "Choose the pod whose data is kept. Any other history is moved aside, and clients no longer see its writes."
     )
-    decision = Decisions(survivor=furthest)
-    return Problem("split-history", "", lines(finding, *listed), remedy, decision, Evidence.CONFLICTING_DATA)
+    if all(revisions[name] == 1 for name in ordered[:-1]):
+        remedy += f" Only {ordered[-1]} has any."
+        return Problem("split-history", "", summary, remedy, Decisions(survivor=ordered[-1]), Evidence.CONFLICTING_DATA)
+    problem = Problem("split-history", "", summary, f"{remedy} Run one of these:", evidence=Evidence.CONFLICTING_DATA)
+    for name in ordered:
+        choice = Decisions(survivor=name)
+        problem = problem.offering(choice, command(invocation.command("recovery", adding=choice)))
+    return problem
 
 
 def check_served_data(survey: Survey) -> list[Problem]:
     if len(survey.histories) < 2:
         return []
     sides = " against ".join(", ".join(names_of(history)) for history in survey.histories)
-    revisions = {replica.name: replica.revision for history in survey.histories for replica in history}
+    revisions = {}
+    for first, *_ in reversed(survey.histories):
+        revisions[first.name] = first.fingerprint.revision if first.fingerprint else first.revision
     return [ask_for_survivor(f"The pods serve different data, whether or not they are Ready: {sides}.", revisions)]

@@ -6,6 +6,7 @@ acknowledged write. The other pods are stopped first, because an emptied voter c
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations
@@ -26,6 +27,7 @@ from requorum.statefulset.rules.repair import check_quota, complete_repair
 from requorum.statefulset.rules.traps import (
     check_scaling,
     check_start_without_quorum,
+    check_storage,
     check_volume_room,
     has_pod_that_restores,
 )
@@ -39,6 +41,7 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         request: See `Rebuild.request`.
         name: The name for a new rebuild.
     """
+    refuse_if(check_storage(survey, survey.replicas.values()))  # The next remedy would replace the pods.
     refuse_if(check_start_without_quorum(survey))
     examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector)
     volumes = examined.volumes
@@ -56,9 +59,8 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         refuse_if(check_strangers(survey, _newest_membership(sources).members, decisions))
     pods = tuple(pod for pod, volume in volumes.items() if volume.listing)
     if not pods:
-        scale = survey.target.command(
-            "scale", f"statefulset/{survey.workload.name}", f"--replicas={len(survey.replicas)}"
-        )
+        patch = json.dumps({"spec": {"replicas": len(survey.replicas)}})
+        scale = survey.target.command("patch", f"statefulset/{survey.workload.name}", "-p", patch)
         remedy = lines("Let the StatefulSet create its claims, and then restore a snapshot:", scale)
         raise RefusalError([Problem("claim-pending", "", "No member has a volume.", remedy)])
     forecast = inspector.forecast(tuple(sources), decisions)
@@ -186,8 +188,10 @@ def check_no_greater_loss(confirmed: Forecast, stopped: Forecast, *, was_serving
     """Return a problem if the stopped volumes lose more than the operator has confirmed."""
     discards_more = stopped.highest_revision - stopped.revision > confirmed.highest_revision - confirmed.revision
     has_new_loss = len(stopped.losses) > len(confirmed.losses) or (discards_more and bool(stopped.losses))
-    # The confirmation for a serving cluster says that its later writes are lost too.
-    if stopped.revision >= confirmed.revision and not (has_new_loss and not (was_serving and confirmed.losses)):
+    if was_serving and confirmed.losses:  # That confirmation has said that the later writes are lost too.
+        has_new_loss = False
+    has_less = (stopped.revision, stopped.key_count) < (confirmed.revision, confirmed.key_count)
+    if not has_less and not has_new_loss:
         return []
     summary = lines(
         f"You confirmed revision {confirmed.revision}. The stopped volumes give {stopped.revision}, with a greater loss.",

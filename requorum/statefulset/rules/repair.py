@@ -57,13 +57,16 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         replica = survey.replicas[name]
         fault = find_data_fault(replica, volume, cluster, has_writes=kept[0].revision > 1)
         old_id = f"{volume.member_id:x}"
-        if begun := [replacement for replacement in survey.replacements if replacement.pod == name]:
+        begun = [replacement for replacement in survey.replacements if replacement.pod == name]
+        if any(replacement.discards_writes for replacement in begun):
             replacements += begun
         elif _has_other_writes(name, volume, kept[0], inspector):
             if decisions.survivor == name:
                 return None
             _require_survivor(name, volume, kept, decisions)
             replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
+        elif begun:
+            replacements += begun
         elif fault or name in decisions.replace:
             replacements.append(Replacement(name, fault or _REQUESTED, old_id))
         elif needs_new_pod(survey, replica) or replica.log.is_out_of_space:
@@ -123,7 +126,7 @@ def _has_other_writes(name: str, volume: Volume, serving: Replica, inspector: In
 def _require_survivor(name: str, volume: Volume, kept: Sequence[Replica], decisions: Decisions) -> None:
     if decisions.survivor not in names_of(kept):
         finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
-        revisions = {replica.name: replica.revision for replica in kept} | {name: volume.highest_revision}
+        revisions = {name: volume.highest_revision, kept[0].name: kept[0].revision}
         raise RefusalError([ask_for_survivor(finding, revisions)])
 
 
@@ -148,10 +151,12 @@ def check_quota(kept: Sequence[Replica], data: Volume, inspector: Inspector) -> 
     quota = kept[0].settings.quota
     if not has_room(data.live_size, quota):
         summary = f"The current keys need about {size(data.live_size)}, and the quota is {size(quota)}."
-        remedy = (
-            f"Delete keys that you do not need, or set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the "
-            "StatefulSet. Then rerun."
-        )
+        remedy = "Delete keys that you do not need, and rerun."
+        if kept[0].claims:  # A new template replaces the pods, and any emptyDir with them.
+            remedy += (
+                f" You can instead set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet. "
+                "If you set it in a ConfigMap, also give it under `statefulset.settings` in the inventory."
+            )
         yield Problem("quota-full", "", summary, remedy)
     rooms = inspector.rooms(kept)
     for replica in kept:

@@ -36,6 +36,9 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
         summary = f"The pod template does not show a fixed value of these settings: {', '.join(sorted(unknown))}."
         remedy = "Give them under `statefulset.settings` in the inventory. `$HOSTNAME` stands for the pod's name."
         yield Problem("config-setting-missing", "", summary, remedy)
+    if len(all_settings) > 1 and all_settings[0].is_on("force-new-cluster"):
+        summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."
+        yield Problem("config-sets-force", "", summary, "Remove that setting from the StatefulSet, and rerun.")
 
 
 def check_owner(workload: Workload) -> Iterator[Problem]:
@@ -63,7 +66,10 @@ def check_storage(survey: Survey, replicas: Iterable[Replica]) -> Iterator[Probl
                 yield claim_being_deleted(replica.name, claim)
             elif "ReadWriteOncePod" in claim.spec.get("accessModes", ()):
                 summary = f"Its claim {claim.name} is ReadWriteOncePod, so no second pod can inspect it."
-                remedy = "Have an administrator bind its volume to a ReadWriteOnce claim of the same name."
+                remedy = (
+                    "Have an administrator set its volume's reclaim policy to Retain. Only then replace the claim "
+                    "with a ReadWriteOnce claim of the same name, bound to that volume."
+                )
                 yield Problem("claim-exclusive", replica.name, summary, remedy)
 
 

@@ -1,0 +1,73 @@
+"""Repairs of a StatefulSet that has quorum, or only has to start."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing, suppress
+
+import pytest
+
+from lab.errors import LabError
+from lab.statefulset import PASSWORD, faults
+from tests.rehearsal.statefulset.user import User
+
+pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+
+
+def test_two_of_five_are_replaced_under_an_approved_plan_and_with_workers(deploy, tmp_path):
+    etcd = deploy(members=5)
+    user = User(etcd, tmp_path)
+    faults.give_wrong_id(etcd, 1)
+    faults.damage_database(etcd, 3)
+    etcd.wait_down(1, 3)
+    assert "read-only" in user.pytest("runbook", "--plan")
+    user.assert_nothing_left()
+    [plan] = tmp_path.glob("reports/*/*/plan.json")
+    user.pytest("runbook", "-n2", f"--confirm={user.name}", f"--plan-file={plan}")
+    user.assert_recovered()
+
+
+def test_bitnamis_empty_member_id_with_tls_and_a_password(deploy, tmp_path):
+    etcd = deploy(flavour="bitnami-old", password=True, tls=True)
+    user = User(etcd, tmp_path)
+    with faults.crashed(etcd, 2) as [volume]:
+        (volume / "data/member_id").write_text("")
+    etcd.wait_down(2)
+    assert "member_id" in user.run("recover")
+    user.assert_recovered()
+    assert PASSWORD not in user.journals()[-1].read_text() + user.output
+
+
+def test_a_password_without_a_shell(deploy, tmp_path):
+    etcd = deploy(password=True)
+    user = User(etcd, tmp_path)
+    faults.delete_claim(etcd, 0)
+    etcd.wait_down(0)
+    user.run("recover")
+    user.assert_recovered()
+    assert PASSWORD not in user.journals()[-1].read_text() + user.output
+
+
+def test_a_full_quota(deploy, tmp_path):
+    etcd = deploy(edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000"))
+    user = User(etcd, tmp_path)
+    user.run("recover", "--preconditions")
+    with closing(etcd.client(0)) as client, suppress(LabError):
+        for _ in range(200):
+            client.put(b"/big", os.urandom(100_000))
+    user.run("check", "--json", exit=1)
+    assert '"alarm-nospace"' in user.output
+    user.run("recover")
+    user.assert_recovered()
+    user.pytest("checks")
+
+
+def test_an_intact_majority_is_only_started(deploy, tmp_path):
+    etcd = deploy()
+    user = User(etcd, tmp_path)
+    ids = {member["name"]: member["ID"] for member in etcd.member_list(0)}
+    user.scale(0)
+    faults.empty_volume(etcd, 0)
+    assert "verdict restartable" in user.run("recover")
+    user.assert_recovered()
+    assert {member["name"] for member in etcd.member_list(0) if ids[member["name"]] != member["ID"]} == {"etcd-0"}
