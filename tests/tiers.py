@@ -47,6 +47,8 @@ STARTS_PROGRAMS = (
     "tests/unit/remote/",
     "tests/unit/runtimes/test_changes.py",
     "tests/unit/runtimes/test_kubelet.py",
+    "tests/unit/statefulset/test_files.py",
+    "tests/unit/statefulset/test_transfer.py",
     "tests/unit/test_compat.py",
     "tests/unit/test_tiers.py",
 )

@@ -97,10 +97,7 @@ def _read_target(section: Value) -> Target:
     fields = section.fields(_FIELDS) or {}
     for name in ("context", "namespace", "name"):
         required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
-    settings = {}
-    if listed := fields.pop("settings", None):
-        for flag, value in listed.entries().items():
-            settings[flag.lstrip("-")] = value.text() or ""
+    settings = _read_settings(fields.pop("settings", None))
     texts = {name: value.text() or "" for name, value in fields.items()}
     for name in ("namespace", "name"):
         if texts.get(name) and not is_object_name(texts[name]):
@@ -113,6 +110,17 @@ def _read_target(section: Value) -> Target:
         tools_image=texts.get("tools_image", ""),
         settings=settings,
     )
+
+
+def _read_settings(section: Value | None) -> dict[str, str]:
+    if section is None or section.is_empty:
+        return {}
+    if not section.is_mapping:
+        section.reject(
+            "a mapping of etcd's flags to their values", "write `data-dir: /var/lib/etcd` below it, indented"
+        )
+        return {}
+    return {flag.lstrip("-"): value.text() or "" for flag, value in section.entries().items()}
 
 
 def _read_etcd(section: Value | None, base_dir: Path) -> Etcd:

@@ -39,10 +39,7 @@ def fake_marker(project: Project, plan: Path) -> None:
     """Make later runs find an unfinished recovery that began under this plan."""
     digest = hashlib.sha256(plan.read_bytes()).hexdigest()
     with (project.folder / "conftest.py").open("a") as conftest:
-        conftest.write(
-            "from requorum.plugin.plans import approval as plan_approval\n"
-            f"plan_approval.plan_in_force = lambda run: {digest!r}\n"
-        )
+        conftest.write(f"HostCluster.plan_in_force = lambda cluster: {digest!r}\n")
     first = json.loads(max(project.reports.glob("small/*/journal.jsonl")).read_text().splitlines()[0])["run"]
     edit(project.folder / "conftest.py", "{}, run.name", f"{{}}, {first!r}")
 

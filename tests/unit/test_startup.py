@@ -18,6 +18,7 @@ from requorum import api, imports
 from requorum.plugin import fixtures
 from requorum.runtimes.base import Runtime
 from requorum.runtimes.registry import RUNTIMES
+from requorum.statefulset import api as statefulset_api
 
 PROJECT = Path(__file__).parents[2]
 
@@ -103,7 +104,8 @@ def test_every_name_that_is_imported_on_use_resolves() -> None:
     assert all(getattr(api, name).__name__ == name for name in api._SUBJECTS)
     assert all(Runtime in resolve_name(place).__mro__ for place in RUNTIMES.values())
     for place in (fixtures.OF_A_HOST | fixtures.OF_THE_RUN).values():
-        assert resolve_name(place) is getattr(api, place.partition(":")[2])
+        exporter = statefulset_api if place.startswith("requorum.statefulset.") else api
+        assert resolve_name(place) is getattr(exporter, place.partition(":")[2])
     assert not hasattr(api, "Missing")
 
 

@@ -1,0 +1,54 @@
+"""etcdctl asks the member in whose pod it runs, and its password is in no argument and no record."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.inventory import EtcdAuth
+from requorum.remote import credentials
+from requorum.remote.etcd_login import collect_passwords
+from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
+from tests.unit.statefulset.builders import (
+    environment,
+    pod,
+    workload,
+)
+
+PASSWORD = "tr0ub4dor '\"$x\\: "
+
+
+def etcdctl_in(shell, auth=None, **variables):
+    deployed = workload(env=environment(**variables))
+    return Etcdctl(shell.kubectl, pod(0, deployed), deployed.settings("etcd-0"), auth)
+
+
+@pytest.mark.parametrize("source", ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE", "the inventory"])
+def test_the_password_reaches_only_etcdctl(shell, fake_program, records, tmp_path, monkeypatch, source):
+    fake_program("etcdctl", f'printf %s "$ETCDCTL_USER" > {tmp_path}/login; echo "$@" >&2; exit 1')
+    file = tmp_path / "password"
+    file.write_text(PASSWORD)
+    file.chmod(0o600)
+    if source == "the inventory":
+        etcdctl = etcdctl_in(shell, EtcdAuth(password_file=file))
+        monkeypatch.setattr(credentials.current(), "etcd_passwords", {})
+        collect_passwords([etcdctl.auth])
+    else:
+        value = str(file) if source.endswith("_FILE") else PASSWORD
+        monkeypatch.setenv(source, value)
+        etcdctl = etcdctl_in(shell, **{source: value})
+
+    with pytest.raises(EtcdctlError) as raised:
+        etcdctl.run("member", "list")
+
+    assert (tmp_path / "login").read_text() == f"root:{PASSWORD}"
+    for text in ((tmp_path / "arguments").read_text(), repr(records), str(raised.value)):
+        assert "member" in text
+        assert "tr0ub4dor" not in text
+
+
+def test_endpoints_in_the_pods_environment_do_not_let_another_member_answer(shell, fake_program, monkeypatch):
+    fake_program("etcdctl", 'echo "$ETCDCTL_ENDPOINTS" "$@"')
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "http://any-member:2379")
+    received = etcdctl_in(shell, ETCDCTL_ENDPOINTS="http://any-member:2379").run("endpoint", "status")
+    assert "any-member" not in received
+    assert "--endpoints=http://127.0.0.1:2379" in received

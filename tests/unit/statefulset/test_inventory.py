@@ -1,0 +1,103 @@
+"""The `statefulset:` section, and the options and steps that go with it."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from requorum.decisions import Decisions
+from requorum.inventory import InventoryError, load
+from requorum.inventory.statefulset import Target
+from requorum.plugin import options
+from requorum.plugin.cluster import implementation_for
+from requorum.plugin.scheduling.runner import StepRunner
+from requorum.request import Request
+from tests.unit.statefulset.builders import (
+    TARGET,
+)
+
+MINIMAL = "cluster: prod\nstatefulset:\n  context: prod\n  namespace: shop\n  name: etcd\n"
+ON_HOSTS = "cluster: prod\netcd: {hosts: {a: {address: 127.0.0.1}}}\n"
+
+
+def read(text):
+    return load(Path("prod.yaml"), text.encode())
+
+
+def create_run(text, request, reports):
+    inventory = read(text)
+    return implementation_for(inventory).create_run("recovery", request, inventory, reports)
+
+
+def test_three_fields_are_enough():
+    assert read(MINIMAL).target == TARGET
+    assert read(MINIMAL).confirm
+
+
+def test_the_section_may_be_spelled_as_in_kubernetes():
+    assert read(MINIMAL.replace("statefulset", "StatefulSet")).target == TARGET
+
+
+def test_every_field_is_read():
+    inventory = read(
+        f"{MINIMAL}"
+        "  server: https://prod.invalid\n"
+        "  tools_image: busybox:musl\n"
+        "  settings: {--name: $HOSTNAME, quota-backend-bytes: 1000}\n"
+        "etcd: {bump_revision: true, auth: {password_env: PASSWORD}}\n"
+    )
+    settings = {"name": "$HOSTNAME", "quota-backend-bytes": "1000"}
+    assert inventory.target == Target("prod", "shop", "etcd", "https://prod.invalid", "busybox:musl", settings)
+    assert inventory.etcd.bump_revision is True
+    assert inventory.etcd.auth.password_env == "PASSWORD"
+
+
+@pytest.mark.parametrize(
+    ("text", "named"),
+    [
+        pytest.param(MINIMAL.replace("  context: prod\n", ""), "context", id="no context"),
+        pytest.param(MINIMAL.replace("context: prod", "context: ''"), "context", id="the current context"),
+        pytest.param(MINIMAL.replace("context: prod", "context:"), "context", id="a null context"),
+        pytest.param(MINIMAL.replace("shop", "shop/../other"), "namespace", id="a path"),
+        pytest.param(MINIMAL + "  tool_image: busybox\n", "tools_image", id="a typing error"),
+        pytest.param(MINIMAL + "  settings: [a]\n", "settings", id="a list of settings"),
+        pytest.param(MINIMAL + "etcd: {hosts: [a]}\n", "hosts", id="hosts too"),
+        pytest.param(MINIMAL + "ssh: {user: root}\n", "ssh", id="SSH"),
+        pytest.param("cluster: prod\nstatefulset:\n", "statefulset", id="an empty section"),
+        pytest.param("cluster: prod\nstatefulset: shop/etcd\n", "statefulset", id="no mapping"),
+    ],
+)
+def test_a_mistake_is_named(text, named):
+    with pytest.raises(InventoryError, match=named):
+        read(text)
+
+
+REFUSED = {
+    "--ask-pass": Request(ask_pass=True),
+    "--ask-become-pass": Request(ask_become_pass=True),
+    "--quota": Request(Decisions(quota=4 << 30)),
+    "--fence": Request(Decisions(fence=True)),
+    "--accept-failover": Request(Decisions(accept_failover=True)),
+    "--accept-difference": Request(Decisions(differences=("v2",))),
+    "--undelete": Request(undelete=object()),
+}
+
+
+@pytest.mark.parametrize("flag", REFUSED)
+def test_an_option_that_does_not_apply_is_refused_in_one_sentence(flag, tmp_path):
+    with pytest.raises(pytest.UsageError, match=rf"^{flag} does not apply[^.]+\.$"):
+        create_run(MINIMAL, REFUSED[flag], tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(("text", "folder"), [(ON_HOSTS, ""), (MINIMAL, "statefulset")], ids=["hosts", "statefulset"])
+def test_each_kind_of_inventory_collects_only_its_own_steps(text, folder, tmp_path, pytestconfig):
+    with closing(create_run(text, Request(), tmp_path)) as run:
+        is_ignored = StepRunner(pytestconfig, run).pytest_ignore_collect
+        for root in (options.RUNBOOK, options.CHECKS):
+            collected = {file for file in root.rglob("test_*.py") if not is_ignored(file)}
+            assert collected
+            assert collected == set((root / folder).glob("test_*.py"))
+            assert not is_ignored(root / folder)

@@ -1,0 +1,106 @@
+"""Requorum's pods have a member's user and mounts, but nothing that would make them a member."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from dataclasses import replace
+
+import pytest
+
+from requorum.statefulset.access.manifests import member_pod, own_pod
+from tests.unit.statefulset.builders import (
+    TARGET,
+    workload,
+)
+
+
+@pytest.fixture
+def chart():
+    chart = workload(
+        pod_spec={
+            "securityContext": {"runAsNonRoot": True, "fsGroup": 1001, "seccompProfile": {"type": "RuntimeDefault"}},
+            "affinity": {"podAntiAffinity": {}},
+            "initContainers": [{"name": "permissions", "image": "shell"}],
+            "volumes": [
+                {"name": "tls", "secret": {"secretName": "tls"}},
+                {"name": "snapshots", "persistentVolumeClaim": {"claimName": "snapshots"}},
+            ],
+        },
+        securityContext={"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+        volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in ("data", "tls", "snapshots")],
+        livenessProbe={"tcpSocket": {"port": 2379}},
+        lifecycle={"preStop": {"exec": {"command": ["prestop.sh"]}}},
+    )
+    chart.pod_spec["containers"].append({"name": "sidecar", "image": "exporter"})
+    return chart
+
+
+def claims_of(manifest):
+    volumes = manifest["spec"]["volumes"]
+    return [volume["persistentVolumeClaim"] for volume in volumes if "persistentVolumeClaim" in volume]
+
+
+@pytest.mark.parametrize("purpose", ["client", "reader", "maintenance"])
+def test_a_pod_has_the_members_identity_without_its_behaviour(chart, purpose):
+    manifest = own_pod(chart, "etcd-1", "etcd-1-own", purpose, "node-1")
+    spec = manifest["spec"]
+    [container] = spec["containers"]
+    for key in ("image", "env", "securityContext"):
+        assert container[key] == chart.container[key]
+    assert spec["securityContext"] == chart.pod_spec["securityContext"]
+    assert spec["nodeName"] == "node-1"
+    assert {"name": "tls", "mountPath": "/tls"} in container["volumeMounts"]
+    assert {mount["name"] for mount in container["volumeMounts"]} == {volume["name"] for volume in spec["volumes"]}
+
+    assert "app" not in manifest["metadata"]["labels"]
+    assert not spec.keys() & {"initContainers", "affinity"}
+    assert not container.keys() & {"args", "livenessProbe", "lifecycle"}
+
+
+def test_a_client_mounts_no_claim(chart):
+    assert claims_of(own_pod(chart, "etcd-1", "own", "client")) == []
+
+
+def test_a_reader_cannot_write_and_ends_by_itself(chart):
+    reader = own_pod(chart, "etcd-1", "own", "reader")
+    assert claims_of(reader) == [{"claimName": "data-etcd-1", "readOnly": True}]
+    assert reader["spec"]["containers"][0]["volumeMounts"][0]["readOnly"]
+    assert reader["spec"]["activeDeadlineSeconds"]
+
+
+def test_a_maintenance_pod_can_write_and_does_not_expire(chart):
+    holder = own_pod(chart, "etcd-1", "etcd-1", "maintenance")
+    assert claims_of(holder) == [{"claimName": "data-etcd-1", "readOnly": False}]
+    assert "activeDeadlineSeconds" not in holder["spec"]
+
+
+def test_the_tools_image_is_as_restricted_as_etcd(chart):
+    chart = replace(chart, target=replace(TARGET, tools_image="busybox:musl"))
+    spec = own_pod(chart, "etcd-1", "own", "reader")["spec"]
+    [tools] = spec["initContainers"]
+    [mount] = tools["volumeMounts"]
+    assert tools["image"] == "busybox:musl"
+    assert tools["securityContext"].pop("runAsUser") != 0
+    assert tools["securityContext"] == chart.container["securityContext"]
+    assert spec["containers"][0]["command"][0].startswith(mount["mountPath"])
+
+
+def test_a_members_pod_has_what_the_controller_would_give_it(chart):
+    manifest = member_pod(chart, "etcd-1")
+    assert manifest["metadata"]["labels"] == {
+        "app": "etcd",
+        "controller-revision-hash": "etcd-abc",
+        "statefulset.kubernetes.io/pod-name": "etcd-1",
+        "apps.kubernetes.io/pod-index": "1",
+    }
+    assert manifest["spec"]["hostname"] == "etcd-1"
+    assert manifest["spec"]["subdomain"] == "peers"
+    assert manifest["spec"]["containers"] == chart.pod_spec["containers"]
+    assert {"claimName": "data-etcd-1"} in claims_of(manifest)
+
+
+def test_the_template_is_left_unchanged(chart):
+    before = deepcopy(chart.manifest)
+    own_pod(chart, "etcd-1", "own", "reader")
+    member_pod(chart, "etcd-1")
+    assert chart.manifest == before
