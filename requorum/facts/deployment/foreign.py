@@ -153,12 +153,23 @@ def _distribution(host: str, program: str, paths: Sequence[str], root: str = "")
 
 
 def _stateful_set(host: str, pods: Sequence[str], data_dirs: Sequence[str]) -> Problem:
+    commands = set()
+    for pod in pods:
+        namespace, _, pod_name = pod.partition("_")
+        name = pod_name.rpartition("-")[0]
+        words = ["init", "--statefulset", f"{namespace}/{name}", "-o", f"{name}.yaml"]
+        commands.add(f"  {invocation.subcommand(shlex.join(words))}")
+    remedy = [
+        "Requorum recovers it through kubectl instead of SSH (docs/guides/statefulset.md). Write an inventory for that:",
+        *sorted(commands),
+        f"If a Kubernetes operator owns it, use that operator's own recovery. {advise_salvage(*data_dirs)}",
+        _OTHER_UNIT,
+    ]
     return Problem(
         "etcd-managed-elsewhere",
         host,
         f"Kubernetes runs etcd here in a StatefulSet: {', '.join(sorted({pod.replace('_', '/') for pod in pods}))}.",
-        f"Restore a snapshot as its chart or operator documents.\n{advise_salvage(*data_dirs)}\n"
-        f"A volume is mounted only while its pod exists. The guide shows how to copy it afterwards.\n{_OTHER_UNIT}",
+        "\n".join(remedy),
     )
 
 

@@ -10,33 +10,41 @@ import re
 import sys
 from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
 from requorum import api
 from requorum.plugin.steps.step import ATTRIBUTE, Step
+from requorum.statefulset.api import On
 
 PROJECT = Path(__file__).parents[3]
 PAGE = PROJECT / "docs/reference/steps.md"
-FILES = sorted([*PROJECT.glob("runbook/*.py"), *PROJECT.glob("checks/*.py")])
+DIRECTORIES = ("runbook", "checks", "runbook/statefulset", "checks/statefulset")
+"""In the order of their tables."""
+FILES = sorted([*PROJECT.glob("runbook/**/*.py"), *PROJECT.glob("checks/**/*.py")])
 WHEN = {
     getattr(api, name): name
     for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "FROM_SURVIVOR", "LOST", "QUORUM", "RESTORE", "UNDELETE")
 }
 
 
+def import_file(path: Path) -> ModuleType:
+    return import_module(".".join(path.relative_to(PROJECT).with_suffix("").parts))
+
+
 def steps_in(path: Path) -> list[Step]:
-    module = import_module(f"{path.parent.name}.{path.stem}")
+    module = import_file(path)
     return [getattr(function, ATTRIBUTE) for function in vars(module).values() if hasattr(function, ATTRIBUTE)]
 
 
 def steps_of(directory: str) -> list[Step]:
-    steps = [step for path in FILES if path.parent.name == directory for step in steps_in(path)]
+    steps = [step for path in FILES if path.parent == PROJECT / directory for step in steps_in(path)]
     return sorted(steps, key=lambda step: step.number)
 
 
 def names_of(directory: str) -> dict[float, str]:
-    modules = [import_module(f"{directory}.{path.stem}") for path in FILES if path.parent.name == directory]
+    modules = [import_file(path) for path in FILES if path.parent == PROJECT / directory]
     functions = [one for module in modules for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
     return {getattr(one, ATTRIBUTE).number: one.__name__.removeprefix("test_") for one in functions}
 
@@ -52,11 +60,11 @@ def table(directory: str) -> str:
 
 
 def regenerated_page() -> str:
-    tables = [table("runbook"), table("checks")]
+    tables = [table(directory) for directory in DIRECTORIES]
     page = re.sub(
         r"^\| Number \|.*\n(?:\|.*\n)*", lambda _: tables.pop(0), PAGE.read_text(encoding="utf-8"), flags=re.M
     )
-    assert not tables, "The page needs one table for the runbook and one for the checks."
+    assert not tables, "The page needs one table for each directory."
     return page
 
 
@@ -67,9 +75,10 @@ def test_the_page_is_up_to_date() -> None:
 def test_the_page_explains_every_role() -> None:
     explained = re.findall(r"`([A-Z0-9_]+)`", PAGE.read_text(encoding="utf-8"))
     assert {role.name for role in api.Role} - set(explained) == set()
+    assert {role.name for role in On if not role.name.endswith("_ONCE")} - set(explained) == set()
 
 
-@pytest.mark.parametrize("directory", ["runbook", "checks"])
+@pytest.mark.parametrize("directory", DIRECTORIES)
 def test_step_numbers_are_unique(directory: str) -> None:
     numbers = [step.number for step in steps_of(directory)]
     assert len(numbers) == len(set(numbers))
@@ -82,7 +91,8 @@ def test_a_file_lists_its_steps_in_order_and_imports_only_the_api(path: Path) ->
     nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
     imported = {node.module for node in nodes if isinstance(node, ast.ImportFrom)}
     imported |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
-    assert {name for name in imported if name.partition(".")[0] not in sys.stdlib_module_names} == {"requorum.api"}
+    own_api = "requorum.statefulset.api" if path.parent.name == "statefulset" else "requorum.api"
+    assert {name for name in imported if name.partition(".")[0] not in sys.stdlib_module_names} == {own_api}
 
 
 if __name__ == "__main__":
