@@ -20,7 +20,7 @@ from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.data.snapshot import choose_bump
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
-from requorum.statefulset.rules.abort import plan_rollback
+from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
 from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
 from requorum.statefulset.rules.work import Work
 from requorum.statefulset.run import StatefulSetRun
@@ -159,6 +159,6 @@ def record_diagnosis(run: StatefulSetRun) -> None:
             decisions=run.inventory.decisions.flags,
             never_written=diagnosis.never_written,
             has_alarm=survey.has_alarm(NOSPACE) or survey.has_alarm(CORRUPT),
-            past_no_return=bool(plan_rollback(survey).problems),
+            past_no_return=is_past_no_return(survey),
         )
     )

@@ -13,8 +13,9 @@ from requorum.statefulset.access.permissions import check_permissions
 from requorum.statefulset.access.pods import START_SECONDS, TOOLS_ADVICE
 from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.facts.marker import Marker, parse_marker
+from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.operations import Operations
-from requorum.statefulset.procedure import describe_lost_majority
+from requorum.statefulset.procedure import describe_return_of_lost
 from requorum.statefulset.rules.abort import plan_rollback
 from requorum.statefulset.rules.causes import explain_failure
 from requorum.statefulset.rules.diagnose import find_faults
@@ -83,7 +84,7 @@ class StatefulSet:
         """Return what the operator should do once the cluster is recovered."""
         bump = self.run.bump
         restarts = bump.result if bump and bump.clients_to_restart else ""
-        return [describe_lost_majority(self.run), restarts, describe_removal_hook(self._workload)]
+        return [describe_return_of_lost(self.run), restarts, describe_removal_hook(self._workload)]
 
     def marker(self) -> Marker | None:
         return parse_marker(self._session.kubectl.workload())
@@ -162,7 +163,14 @@ class StatefulSet:
         return bool(self.survey.serving) and not self.work.stops_all and not has_alarm
 
     def check_rollback(self) -> Sequence[Problem]:
-        return plan_rollback(self._session.surveyor.survey(skipped=self.survey.replicas)).problems
+        return plan_rollback(self._read_objects()).problems
+
+    def check_template(self) -> list[Problem]:
+        """Return a problem if the template, as it is now, would make a starting pod replace its data."""
+        return list(check_start_without_quorum(self._read_objects()))
+
+    def _read_objects(self) -> Survey:
+        return self._session.surveyor.survey(skipped=self.survey.replicas)
 
     def _etcdctl(self, member: str) -> Etcdctl:
         return self._session.etcdctl(self._workload, member)

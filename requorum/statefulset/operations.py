@@ -23,6 +23,7 @@ from requorum.statefulset.changes.pods import (
     HoldNames,
     MountVolume,
     RemoveOwnPods,
+    RemoveReaders,
     ResumeMember,
     RetainClaims,
     Scale,
@@ -32,6 +33,7 @@ from requorum.statefulset.changes.pods import (
 from requorum.statefulset.data.copies import Directories
 from requorum.statefulset.facts.marker import Marker, Restored, Stage
 from requorum.statefulset.facts.objects import Workload
+from requorum.statefulset.rules.causes import needs_new_pod
 from requorum.statefulset.run import StatefulSetRun
 
 
@@ -65,7 +67,7 @@ class Operations:
             replacements=tuple(replacements.values()),
             rebuild=run.work.rebuild,
         )
-        return [WriteMarker(CONTROL_NODE, workload, marker)]
+        return [WriteMarker(CONTROL_NODE, workload, marker), RemoveReaders(CONTROL_NODE, workload)]
 
     def scale_up(self) -> list[Change]:
         return [Scale(CONTROL_NODE, self._workload, len(self.run.survey.replicas))]
@@ -75,7 +77,10 @@ class Operations:
 
     def finish(self) -> list[Change]:
         serving = "".join(self.run.work.kept[:1])
-        return [RemoveOwnPods(CONTROL_NODE, self._workload), RemoveMarker(CONTROL_NODE, self._workload, serving)]
+        return [
+            RemoveOwnPods(CONTROL_NODE, self._workload, self.run.work.lost),
+            RemoveMarker(CONTROL_NODE, self._workload, serving),
+        ]
 
     # Repairs
 
@@ -130,7 +135,7 @@ class Operations:
         return [RetainClaims(CONTROL_NODE, self._workload)]
 
     def hold_names(self) -> list[Change]:
-        mounted = self.run.rebuild.pods
+        mounted = tuple(name for name in self.run.rebuild.pods if name not in self.run.work.lost)
         return [HoldNames(CONTROL_NODE, self._workload, (*mounted, *self.run.work.replaced), mounted)]
 
     def fetch_volume(self, member: str) -> list[Change]:
@@ -161,6 +166,7 @@ class Operations:
             return [StartMember(name, self._workload) for name in parked]
         changes: list[Change] = [Scale(CONTROL_NODE, self._workload, survey.marker.replicas)]
         for name in self._workload.pod_names(survey.marker.replicas):
-            if name in survey.rebuild.sources and (self.run.has_moved_files or not survey.replicas[name].is_running):
+            replica = survey.replicas[name]
+            if name in survey.rebuild.sources and (self.run.has_moved_files or needs_new_pod(survey, replica)):
                 changes.append(ResumeMember(name, self._workload))
         return changes

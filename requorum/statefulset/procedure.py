@@ -11,15 +11,17 @@ from requorum.audit.journal.records import Record, RepairFound, SnapshotGiven
 from requorum.audit.report import terms
 from requorum.audit.report.terms import Terms
 from requorum.audit.text import plural
+from requorum.decisions import Decisions
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import lines
+from requorum.diagnosis.wording import command, lines
 from requorum.etcd.snapshot import LATEST
 from requorum.etcd.storage.membership import quorum_of
 from requorum.plugin.plans.basis import REJOINS
 from requorum.procedures.description import Description, Item
 from requorum.procedures.repair import REPAIR_ROLE
-from requorum.statefulset.rules.abort import plan_rollback
+from requorum.statefulset.facts.settings import BITNAMI_VOLUME
+from requorum.statefulset.rules.abort import is_past_no_return
 from requorum.statefulset.rules.traps import describe_gitops
 from requorum.statefulset.run import StatefulSetRun
 
@@ -75,9 +77,15 @@ class Recovery(Description[StatefulSetRun]):
         if work.replacements:
             yield "Join", "One pod at a time joins as a new member. Its old files are moved aside on its own volume."
         if work.lost:
-            yield "Left out", lines(f"{', '.join(work.lost)}.", describe_lost_majority(self.run))
+            yield "Left out", lines(f"{', '.join(work.lost)}.", describe_return_of_lost(self.run))
         if work.start and (gitops := describe_gitops(survey.workload)):
             yield "Warning", gitops
+        if survey.outdated and work.restarted and not work.stops_all:
+            outdated = ", ".join(survey.outdated)
+            yield (
+                "Warning",
+                f"A rollout is pending. Once the repaired pods are Ready, Kubernetes restarts {outdated}, which can interrupt writes.",
+            )
         yield "Data loss", self.run.current_diagnosis.loss
 
     def _describe_rebuild(self) -> Iterator[Item]:
@@ -96,7 +104,7 @@ class Recovery(Description[StatefulSetRun]):
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         work = self.run.work
-        if plan_rollback(self.run.survey).problems:
+        if is_past_no_return(self.run.survey):
             yield "", "The point of no return has passed."
         elif work.rebuild:
             yield "", f"{invocation.name('abort')} can roll this back until the restored cluster starts."
@@ -126,15 +134,25 @@ class Recovery(Description[StatefulSetRun]):
         yield self.run.name, plan_file.RECOVERY
 
 
-def describe_lost_majority(run: StatefulSetRun) -> str:
-    """Return a warning if the members that a rebuild leaves out could form a quorum of their own."""
-    lost = run.work.lost
-    if run.work.rebuild is None or len(lost) < quorum_of(len(run.survey.replicas)):
+def describe_return_of_lost(run: StatefulSetRun) -> str:
+    """Return what can go wrong when the members that a rebuild leaves out run again."""
+    work = run.work
+    if work.rebuild is None or not work.lost:
         return ""
-    return (
-        f"Requorum cannot fence {', '.join(lost)}, and together they would serve as a second cluster. "
-        "Bring back only one at a time, and run the recovery again after each."
-    )
+    lost = ", ".join(work.lost)
+    warnings = []
+    if run.survey.replicas[work.lost[0]].settings.data_dir.startswith(BITNAMI_VOLUME):
+        warnings.append(
+            f"Bitnami's start script may erase the data of {lost}. To keep it, copy it before it runs again."
+        )
+    if len(work.lost) >= quorum_of(len(run.survey.replicas)):
+        replace_them = invocation.command("recovery", restore="", adding=Decisions(survivor=work.kept[0]))
+        warnings += [
+            f"{lost} are NOT FENCED, and would serve as a second cluster behind the same Service. "
+            "Stop etcd's clients before these pods can run again. Once they run, replace them:",
+            command(replace_them),
+        ]
+    return lines(*warnings)
 
 
 class Rollback(Description[StatefulSetRun]):

@@ -99,5 +99,8 @@ def compare_with_snapshot(run: StatefulSetRun, member: str) -> list[Problem]:
         note(f"The snapshot's {restored.key_count} keys are there, with the same values and revisions.")
         return []
     summary = f"It does not have the snapshot's keys at revision {restored.revision} of cluster {restored.cluster_id}."
-    remedy = "Check whether the pod's start script has replaced the data. The old files are still on the volumes."
+    remedy = (
+        "Check whether the pod's start script has replaced the data. Once that is corrected, give `--restore` "
+        "the file backup/snapshot.db from the reports of this recovery."
+    )
     return [Problem("member-differs-from-snapshot", member, summary, remedy)]

@@ -169,7 +169,7 @@ class StatefulSetRun(BaseRun):
         if work.stops_all:
             roles[On.RETENTION_ONCE] = self.survey.workload.deletes_claims_when_scaled
             roles[On.STOP_ONCE] = True
-            roles[On.INSTALLED] = work.rebuild.pods
+            roles[On.INSTALLED] = work.kept
         if work.forecast:
             roles[On.STAGED] = work.rebuild.pods
             roles[On.SANDBOX] = work.rebuild.pods[:1]

@@ -64,6 +64,8 @@ def test_start_members(statefulset: StatefulSet) -> None:
     """The pods start together, whatever the StatefulSet's pod management policy is."""
     with precondition("no member without its data can vote", after=22):
         assert statefulset.unfenced(statefulset.work.replaced) == []
+    with precondition("the start script keeps the data"):
+        require(statefulset.check_template())
     with action("start the pods") as executor:
         executor.apply(statefulset.operations.scale_up())
         executor.apply_concurrently(statefulset.operations.start_members())

@@ -115,6 +115,8 @@ def test_install_restored_data(host: PodHost, statefulset: StatefulSet) -> None:
 @step(40, "Start the restored cluster", on=On.RESTORED_START_ONCE, when=ACTS, destructive=True)
 def test_start_restored_cluster(statefulset: StatefulSet) -> None:
     """The pods start together, whatever the StatefulSet's pod management policy is."""
+    with precondition("the start script keeps the data"):
+        require(statefulset.check_template())
     with action("replace the maintenance pods with members") as executor:
         executor.apply(statefulset.operations.enter_stage("starting"))
         executor.apply(statefulset.operations.scale_up())

@@ -15,7 +15,7 @@ from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import Pod, Workload
-from requorum.statefulset.facts.survey import Fingerprint, Replica, Survey, names_of
+from requorum.statefulset.facts.survey import RESTORE_LIST, Fingerprint, Replica, Survey, names_of
 from requorum.threads import map_concurrently, read_each
 
 MAX_MEMBERS = 15
@@ -55,7 +55,9 @@ class Surveyor:
         if marker is None and workload.replicas and any(replica.is_serving for replica in replicas.values()):
             replicas = {name: replicas[name] for name in workload.pod_names(workload.replicas)}
         survey = self._compare(Survey(workload, replicas, marker))
-        return replace(survey, dns_error=self._try_dns(survey, skipped))
+        return replace(
+            survey, dns_error=self._try_dns(survey, skipped), has_restore_list=self._has_restore_list(survey)
+        )
 
     def etcdctl(self, workload: Workload, pod: Pod) -> Etcdctl:
         relay = partial(self.temporary.client, workload, pod) if self.temporary else None
@@ -111,6 +113,22 @@ class Surveyor:
         except EtcdctlError as error:
             return replace(replica, members=None, error=error.found)
         return replace(replica, fingerprint=Fingerprint(status.cluster_id, revision, value))
+
+    def _has_restore_list(self, survey: Survey) -> bool:
+        for replica in survey.serving:
+            if replica.pod and replica.settings.is_on("disaster-recovery"):
+                words = [
+                    "exec",
+                    replica.name,
+                    "-c",
+                    replica.pod.container["name"],
+                    "--",
+                    "sh",
+                    "-c",
+                    f"test ! -e {RESTORE_LIST}",
+                ]
+                return self.kubectl.attempt(words, host=replica.name).exit != 0
+        return False
 
     def _try_dns(self, survey: Survey, skipped: Collection[str]) -> str:
         """If a member has failed, have one running pod look up another. A pod finds its own name without DNS."""

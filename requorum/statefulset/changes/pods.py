@@ -17,7 +17,7 @@ from requorum.statefulset.access.manifests import member_pod, own_pod
 from requorum.statefulset.access.pods import START_SECONDS, await_shell, remove_own_pods
 from requorum.statefulset.access.session import Session, maintenance_name
 from requorum.statefulset.changes.base import ClusterChange
-from requorum.statefulset.facts.objects import ABSENT_DIGEST, OWNER_LABEL, PULL_FAILURES, Pod, Workload
+from requorum.statefulset.facts.objects import ABSENT_DIGEST, OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
 from requorum.threads import read_each
 
 WHEN_SCALED = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled"
@@ -201,11 +201,27 @@ class ResumeMember(StartMember):
 
 
 @dataclass(frozen=True)
+class RemoveReaders(ClusterChange):
+    """Delete the readers of killed runs, which could keep a volume attached to the wrong node."""
+
+    def describe(self) -> str:
+        return "delete the pods that have mounted claims for a diagnosis"
+
+    def apply(self, session: Session) -> bool:
+        return bool(remove_own_pods(session.kubectl, lambda pod: pod.labels.get(PURPOSE_LABEL) == "reader", seconds=0))
+
+
+@dataclass(frozen=True)
 class RemoveOwnPods(ClusterChange):
+    lost: tuple[str, ...] = ()
+    """The members whose pods may end only when their node returns."""
+
     def describe(self) -> str:
         return f"delete the pods with the label {OWNER_LABEL}={self.workload.name}"
 
     def apply(self, session: Session) -> None:
         session.temporary.dismiss()
-        if remaining := remove_own_pods(session.kubectl, lambda pod: True):
+        remove_own_pods(session.kubectl, lambda pod: True, seconds=0)
+        prefixes = tuple(f"{name}-" for name in self.lost)
+        if remaining := remove_own_pods(session.kubectl, lambda pod: not f"{pod.name}-".startswith(prefixes)):
             raise ChangeFailedError(f"These pods have not ended: {remaining}. Their node may be unreachable.")

@@ -23,7 +23,7 @@ _ASSIGNMENT = re.compile(rf"(?:^|[;&]|-e?c |export )\s*([A-Za-z_]\w*)={_WORD}", 
 _COMMENT = re.compile(r"(?:^|\s)#.*$", re.MULTILINE)
 _BACKTICKS = re.compile("`([^`]*)`")
 _PROGRAM = re.compile(r"(?<!\S)(/\S+)/etcd(?=[\s\\]+-|\s*$)")
-_BITNAMI_VOLUME = "/bitnami/etcd"
+BITNAMI_VOLUME = "/bitnami/etcd"
 _ANY_ADDRESS = ("0.0.0.0", "::", "localhost")
 
 
@@ -125,8 +125,8 @@ def read_settings(container: Json, pod_fields: Mapping[str, str], overrides: Map
         variables[name] = _expand(_unquote(word), variables)
 
     values = {}
-    if any(mount["mountPath"] == _BITNAMI_VOLUME for mount in container.get("volumeMounts", ())):
-        values["data-dir"] = f"{_BITNAMI_VOLUME}/data"
+    if any(mount["mountPath"] == BITNAMI_VOLUME for mount in container.get("volumeMounts", ())):
+        values["data-dir"] = f"{BITNAMI_VOLUME}/data"
     for name, value in variables.items():
         if name.startswith(("ETCD_", "ETCDCTL_")) and value:
             values[name.removeprefix("ETCD_").lower().replace("_", "-")] = value

@@ -11,8 +11,11 @@ from requorum.facts.state.api import Member, MemberList, Status
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Marker, Rebuild, Replacement
-from requorum.statefulset.facts.objects import Claim, Pod, Workload
+from requorum.statefulset.facts.objects import REVISION_LABEL, Claim, Pod, Workload
 from requorum.statefulset.facts.settings import Settings
+
+RESTORE_LIST = "/snapshots/.disaster_recovery"
+"""In this file, Bitnami's start script tells the other pods to restore the periodic snapshot too."""
 
 
 class Fingerprint(NamedTuple):
@@ -75,6 +78,8 @@ class Survey:
     marker: Marker | None = None
     dns_error: str = ""
     """Why one running pod cannot resolve the name of another."""
+    has_restore_list: bool = False
+    """`RESTORE_LIST` exists, or could not be looked for."""
 
     @property
     def target(self) -> Target:
@@ -113,6 +118,12 @@ class Survey:
             if history[0].members:
                 return history[0].members
         return MemberList(0, ())
+
+    @property
+    def outdated(self) -> list[str]:
+        """The serving pods that are from an earlier template."""
+        pods = [replica.pod for replica in self.serving if replica.pod]
+        return [pod.name for pod in pods if pod.labels.get(REVISION_LABEL) != self.workload.revision]
 
     def has_alarm(self, kind: str) -> bool:
         return any(replica.has_alarm(kind) for replica in self.serving)

@@ -12,7 +12,7 @@ from requorum.etcd.storage.membership import quorum_of
 from requorum.problems import Problem
 from requorum.statefulset.facts.marker import Marker
 from requorum.statefulset.facts.survey import Survey
-from requorum.statefulset.rules.traps import describe_removal_hook
+from requorum.statefulset.rules.traps import check_start_without_quorum, describe_removal_hook
 
 
 def plan_rollback(survey: Survey) -> RollbackPlan:
@@ -23,6 +23,9 @@ def plan_rollback(survey: Survey) -> RollbackPlan:
     if reason := _find_no_return(survey, marker):
         remedy = lines("Finish the recovery instead:", command(invocation.command("recovery")))
         return replace(plan, problems=(Problem("abort-too-late", "", reason, remedy),))
+
+    if marker.rebuild and (problems := tuple(check_start_without_quorum(survey))):
+        return replace(plan, problems=problems)
 
     actions = ["Requorum's pods and its marker are removed."]
     left = []
@@ -35,6 +38,10 @@ def plan_rollback(survey: Survey) -> RollbackPlan:
     if describe_removal_hook(survey.workload):
         left.append("If the chart's preStop hook has removed a member, it stays removed.")
     return replace(plan, actions=tuple(actions), left=tuple(left))
+
+
+def is_past_no_return(survey: Survey) -> bool:
+    return survey.marker is not None and bool(_find_no_return(survey, survey.marker))
 
 
 def _find_no_return(survey: Survey, marker: Marker) -> str:

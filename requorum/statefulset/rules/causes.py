@@ -17,7 +17,7 @@ from requorum.facts.state.api import MemberList, denial_in
 from requorum.inventory.statefulset import Target
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.access.etcdctl import NO_SHELL
-from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim
+from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim, Pod
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 
@@ -53,12 +53,8 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
         summary = f"An image of its pod cannot be pulled. {holdup}."
         remedy = "Correct the image or its pull secret in the StatefulSet, and rerun."
         return Problem("image-pull-failed", replica.name, summary, remedy)
-    if pod.last_exit.get("reason") == "OOMKilled" and replica.status is None:
-        limit = pod.container.get("resources", {}).get("limits", {}).get("memory", "not set")
-        summary = f"Its container was OOMKilled. Its memory limit is {limit}."
-        return Problem(
-            "pod-out-of-memory", replica.name, summary, "Give etcd more memory in the StatefulSet, and rerun."
-        )
+    if not pod.is_running and (problem := _find_lack_of_memory(pod)):
+        return problem
     if holdup.reason in ("Unschedulable", "ContainerCreating"):
         return not_mounted(replica.name, f"Its pod has not started. {holdup}.", lines("Its events say why:", describe))
     if not pod.is_running and (not pod.last_exit or holdup.reason.startswith("CreateContainer")):
@@ -66,6 +62,14 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
         remedy = lines("Check its init containers, Secrets and ConfigMaps:", describe)
         return Problem("pod-not-started", replica.name, summary, remedy)
     return None
+
+
+def _find_lack_of_memory(pod: Pod) -> Problem | None:
+    if pod.last_exit.get("reason") != "OOMKilled":
+        return None
+    limit = pod.container.get("resources", {}).get("limits", {}).get("memory", "not set")
+    summary = f"Its container was last OOMKilled. Its memory limit is {limit}."
+    return Problem("pod-out-of-memory", pod.name, summary, "Give etcd more memory in the StatefulSet, and rerun.")
 
 
 def _find_claim_cause(target: Target, replica: Replica) -> Problem | None:
@@ -87,7 +91,8 @@ def claim_being_deleted(name: str, claim: Claim) -> Problem:
     summary = f"Its claim {claim.name} has been deleted, and exists only for as long as its pod does."
     remedy = (
         f"Do not delete the pod yet. Have an administrator set the reclaim policy of the volume "
-        f"{claim.spec.get('volumeName', '')} to Retain, and bind it to a new claim of the same name."
+        f"{claim.spec.get('volumeName', '')} to Retain. "
+        "Only then delete the pod, and have that volume bound to a new claim of the same name."
     )
     return Problem("claim-being-deleted", name, summary, remedy)
 
@@ -155,6 +160,8 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
     if pod is None or pod.is_parked:
         summary = "Requorum has stopped it." if pod or replica.holder else "Its pod does not exist."
         return Problem("member-stopped", replica.name, summary, advise_plan())
+    if replica.status is None and (problem := _find_lack_of_memory(pod)):
+        return problem
     if probes := _find_killing_probes(replica):
         summary = (
             f"Its container was stopped by a signal, and has restarted {plural(pod.restarts, 'time')}. "

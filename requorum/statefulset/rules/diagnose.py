@@ -27,7 +27,7 @@ from requorum.statefulset.rules.causes import (
 from requorum.statefulset.rules.members import check_served_data, check_strangers
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.repair import plan_repair
-from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum
+from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum, check_storage
 from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refuse_if
 
 
@@ -57,7 +57,7 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     request = inspector.identify_request()
     rebuild = survey.rebuild
     if rebuild and _is_half_installed(survey, rebuild):
-        return _resume(survey, rebuild, request)
+        return _resume(survey, rebuild, request, decisions)
     if request and _is_restored_already(survey, request):
         request = ""
     if not (request or decisions.replace or find_faults(survey)):
@@ -65,6 +65,9 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
 
     refuse_if([*check_owner(survey.workload), *check_settings(survey)])
     is_stopping = rebuild is not None and rebuild.stage == "stopping"
+    if rebuild and is_stopping and rebuild.request and not request:
+        remedy = lines("Repeat the command that began it, or roll it back:", command(invocation.command("abort")))
+        raise RefusalError([Problem("restore-unfinished", "", "A restore has begun, and has not finished.", remedy)])
     work = None
     if survey.serving and not request and not is_stopping:
         work = plan_repair(survey, decisions, inspector)
@@ -78,7 +81,7 @@ def _is_half_installed(survey: Survey, rebuild: Rebuild) -> bool:
     return rebuild.stage != "stopping"
 
 
-def _resume(survey: Survey, rebuild: Rebuild, request: str) -> Work:
+def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions) -> Work:
     """Return the rest of a rebuild whose snapshot is on the volumes."""
     if rebuild.stage == "aborting":
         remedy = lines("Finish it:", command(invocation.command("abort")))
@@ -87,10 +90,14 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str) -> Work:
         remedy = lines("Finish that one first:", command(invocation.command("recovery", restore="")))
         raise RefusalError([Problem("restore-other-snapshot", "", "A rebuild from other data is unfinished.", remedy)])
     refuse_if(check_start_without_quorum(survey))
-    present = {*rebuild.pods, *(replacement.pod for replacement in survey.replacements)}
-    start = rebuild.pods
-    if rebuild.stage == "starting":
-        start = tuple(name for name in rebuild.pods if not survey.replicas[name].is_running)
+    restored = [name for name in rebuild.pods if name not in decisions.lost]
+    if len(restored) < quorum_of(len(rebuild.pods)):
+        summary = "Without the pods that are declared lost, the restored cluster has no quorum."
+        raise RefusalError(
+            [Problem("restore-host-missing", "", summary, "Bring their nodes back, and rerun without `--lost`.")]
+        )
+    present = {*restored, *(replacement.pod for replacement in survey.replacements)}
+    start = tuple(name for name in restored if rebuild.stage == "installing" or not survey.replicas[name].is_running)
     cluster_id = rebuild.restored.cluster_id if rebuild.restored else ""
     joined = []
     for replica in survey.serving:
@@ -102,7 +109,7 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str) -> Work:
         start=start,
         frees_space=rebuild.restored is not None and not has_room(rebuild.restored.size, quota),
         replacements=tuple(late for late in survey.replacements if late.pod not in joined),
-        kept=(*rebuild.pods, *joined),
+        kept=(*restored, *joined),
         lost=tuple(name for name in survey.replicas if name not in present),
     )
 
@@ -145,10 +152,10 @@ def _describe_state(survey: Survey) -> Diagnosis:
 def _describe_work(survey: Survey, work: Work) -> Diagnosis:
     state = _describe_state(survey)
     loss = "None. A majority of the members has its data."
-    if work.rebuild:
-        loss = work.rebuild.loss
-    elif discarded := [replacement.pod for replacement in work.replacements if replacement.discards_writes]:
+    if discarded := [replacement.pod for replacement in work.replacements if replacement.discards_writes]:
         loss = f"Any writes that only {', '.join(discarded)} had are discarded. The files stay on the volumes."
+    elif work.rebuild:
+        loss = work.rebuild.loss
 
     if work.rebuild and work.stops_all:
         verdict = Verdict.RESTORE if work.rebuild.request or survey.serving else Verdict.LOST
@@ -185,6 +192,9 @@ def find_faults(survey: Survey) -> list[Problem]:
     problems = [*check_served_data(survey), *check_dns(survey)]
     problems += check_strangers(survey, survey.members.members, UNDECIDED)
     for replica in survey.failed:
+        if replica.settings.data_dir and not replica.claims:  # Any other remedy could replace the pod, and its data.
+            problems += check_storage(survey, [replica])
+            continue
         cause = find_pod_cause(survey, replica) or find_full_volume(replica, None)
         if cause is None and (replica.log.crash or replica.log.is_rejected):
             summary = lines("etcd cannot take part with its data.", *map(command, replica.log.errors[-1:]))

@@ -13,6 +13,7 @@ from requorum.audit.text import size
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_room, suggest_quota
 from requorum.diagnosis.preflight.space import SEGMENT
+from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.state.api import MemberList
 from requorum.problems import Problem
 from requorum.statefulset.facts.marker import Replacement
@@ -26,7 +27,7 @@ from requorum.statefulset.rules.members import (
     examine_members,
     find_strangers,
 )
-from requorum.statefulset.rules.traps import check_storage, check_volume_room
+from requorum.statefulset.rules.traps import check_start_without_quorum, check_storage, check_volume_room
 from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refuse_if
 
 _OTHER_HISTORY = "It has another history."
@@ -34,7 +35,7 @@ _REQUESTED = "You have asked for that."
 
 
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
-    """Return the work, or None if the chosen survivor needs a rebuild. Raises RefusalError."""
+    """Return the work, or None if it takes a rebuild. Raises RefusalError."""
     history = _choose_history(survey, decisions)
     if not history:
         return None
@@ -84,7 +85,15 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         lost=examined.lost,
     )
     if work.frees_space:
-        refuse_if(check_quota(kept, inspector.served(kept[0]), inspector))
+        data = inspector.served(kept[0])
+        refuse_if(check_quota(kept, data, inspector))
+        quotas = [survey.workload.settings(replica.name, replica.pod).quota for replica in kept]
+        if not has_room(data.live_size, min(quotas)):
+            return None  # The template has a higher quota, but the alarm keeps the new pods unready and stalls the rollout.
+    # A new member has no data to lose, and Bitnami's start script restores nothing beside a healthy majority.
+    is_join_safe = not survey.has_restore_list and len(kept) >= quorum_of(len(survey.replicas))
+    if start or (replacements and not is_join_safe):
+        refuse_if(check_start_without_quorum(survey))
     database_size = max(replica.status.db_bytes for replica in kept if replica.status)
     return complete_repair(survey, work, cluster, database_size, inspector)
 

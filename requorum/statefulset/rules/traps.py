@@ -13,7 +13,7 @@ from requorum.etcd.versions import capabilities
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
 from requorum.statefulset.facts.objects import Workload
-from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.survey import RESTORE_LIST, Replica, Survey
 from requorum.statefulset.rules.causes import claim_being_deleted
 
 GUIDE = bundle.shown("docs/guides/statefulset.md")
@@ -36,7 +36,8 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
         summary = f"The pod template does not show a fixed value of these settings: {', '.join(sorted(unknown))}."
         remedy = "Give them under `statefulset.settings` in the inventory. `$HOSTNAME` stands for the pod's name."
         yield Problem("config-setting-missing", "", summary, remedy)
-    if len(all_settings) > 1 and all_settings[0].is_on("force-new-cluster"):
+    is_forced = len(all_settings) > 1 and all_settings[0].is_on("force-new-cluster")
+    if is_forced and all(replica.claims for replica in survey.replicas.values()):  # Other pods are never started.
         summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."
         yield Problem("config-sets-force", "", summary, "Remove that setting from the StatefulSet, and rerun.")
 
@@ -100,7 +101,12 @@ def check_start_without_quorum(survey: Survey) -> Iterator[Problem]:
             workload.container["name"],
             "ETCD_DISASTER_RECOVERY=no",
         ]
-        remedy = lines("Turn that off until the recovery has ended, and rerun:", survey.target.command(*words))
+        remedy = lines(
+            "Turn that off, and rerun:",
+            survey.target.command(*words),
+            f"Before you or `helm upgrade` turn it on again, delete {RESTORE_LIST} in one of the pods. "
+            "While that file exists, every pod restores the snapshot, even with quorum.",
+        )
         yield Problem("chart-restores-snapshot", "", summary, remedy)
 
 
@@ -152,5 +158,5 @@ def describe_removal_hook(workload: Workload) -> str:
         return ""
     return (
         "The chart's preStop hook can remove a member whenever its pod stops. "
-        "Set `removeMemberOnContainerTermination: false` in its values."
+        "Take a backup, set `removeMemberOnContainerTermination: false` in its values, and run `requorum check` afterwards."
     )
