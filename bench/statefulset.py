@@ -1,0 +1,126 @@
+"""`python -m bench.statefulset`: compare the rebuild of a StatefulSet with a script of kubectl and etcdutl."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from bench import command
+from bench.command import positive, say
+from bench.rounds import Leg, Round, in_turns, median_ratio, settle
+from bench.timed import Timed, timed
+from lab import Lab, LabError, Spec
+from lab.statefulset import Etcd, Namespace, Options, deploy, faults, images
+
+RATIO = 2
+"""Requorum may take this many times as long as the script."""
+MEMORY = 300_000_000
+"""The limit of the control node's peak memory in bytes, including kubectl's processes."""
+_SCRIPT = Path(__file__).with_name("statefulset_floor.sh")
+_REQUORUM = (sys.executable, "-m", "requorum")
+
+
+class Bench:
+    """Each leg deploys a cluster in a new namespace, empties two of its three volumes, and rebuilds it."""
+
+    def __init__(self, lab: Lab, megabytes: int, reports: Path | None) -> None:
+        self._lab = lab
+        self._megabytes = megabytes
+        self._reports = reports
+        # This image has etcdutl and a shell. Its scripts do not run, because the plain manifest starts etcd directly.
+        self._image = images.provide(lab, "bitnami-new")
+
+    def floor(self) -> Leg:
+        """Measure the script."""
+        return self._measure(lambda etcd, folder: ["bash", str(_SCRIPT), self._image, str(folder)])
+
+    def requorum(self) -> Leg:
+        """Measure `requorum recover`."""
+        return self._measure(self._prepare_recovery)
+
+    def _prepare_recovery(self, etcd: Etcd, folder: Path) -> list[str]:
+        """Write the inventory, and return the command that recovers."""
+        name = etcd.namespace.name
+        inventory = str(folder / "inventory.yaml")
+        _run_as_user(etcd, [*_REQUORUM, "init", "--statefulset", f"{name}/etcd", "--cluster", name, "-o", inventory])
+        options = ["-i", inventory, "--reports", str((self._reports or folder).absolute())]
+        _run_as_user(etcd, [*_REQUORUM, "check", *options])  # The first run also compiles Python's bytecode.
+        return [*_REQUORUM, "recover", *options, "--confirm", name]
+
+    def _measure(self, prepare: Callable[[Etcd, Path], list[str]]) -> Leg:
+        namespace = Namespace.create(self._lab, f"bench-{os.urandom(4).hex()}")
+        try:
+            etcd = deploy(namespace, Options(), lambda manifest: manifest.container.update(image=self._image))
+            keys = etcd.fill(megabytes=self._megabytes)
+            with TemporaryDirectory(prefix="rq-bench-") as folder:
+                words = prepare(etcd, Path(folder))
+                faults.empty_volume(etcd, 1, 2)
+                etcd.wait_down(1, 2)
+                load = settle()
+                rebuild = _run_as_user(etcd, words)
+            etcd.wait_whole()
+            for member in etcd.members:
+                if etcd.read_all(member) != keys:
+                    raise LabError(f"the keys of etcd-{member} differ from the {len(keys)} that were written")
+        finally:
+            namespace.delete()
+        return Leg(rebuild.seconds, rebuild.cpu, rebuild.memory.peak(), load, ())
+
+
+def _run_as_user(etcd: Etcd, words: Sequence[str]) -> Timed:
+    environment = etcd.namespace.environment
+    variables = [f"{name}={environment[name]}" for name in ("PATH", "KUBECONFIG", "KUBECACHEDIR")]
+    return timed(["env", *variables, *words])
+
+
+def main(words: Sequence[str]) -> int:
+    """Run the benchmark. Return 0 if it is within the limits, 1 if it is not or failed, and 130 after Ctrl-C."""
+    parser = command.parser(
+        "python -m bench.statefulset",
+        "Time the rebuild of a StatefulSet with two emptied volumes, in turns with a script of kubectl and etcdutl.",
+    )
+    parser.add_argument(
+        "--megabytes", type=positive, nargs="+", default=[20, 200], metavar="N", help="data sizes (default: 20 200)"
+    )
+    parser.add_argument("--attach", action="store_true", help="use the running lab of --name, without restarting it")
+    arguments = parser.parse_args(words)
+    return command.with_lab(arguments.name, lambda folder: _measure_sizes(arguments))
+
+
+def _measure_sizes(arguments: argparse.Namespace) -> int:
+    if not arguments.attach:
+        Lab.up(Spec(name=arguments.name, topology="statefulset"), say=say)
+    lab = Lab.attach(arguments.name)
+    results = {}
+    exit_code = 0
+    for megabytes in arguments.megabytes:
+        say(f"\n{megabytes} MB")
+        rounds = _measure_rounds(Bench(lab, megabytes, arguments.reports), arguments.rounds)
+        ratio = median_ratio(rounds)
+        memory = max(legs.runbook.memory for legs in rounds)
+        say(f"Requorum takes {ratio:.2f} times as long (median). The target is at most {RATIO}.")
+        say(f"Its peak memory is {memory / 1e6:.0f} MB, including kubectl. The target is at most {MEMORY / 1e6:.0f}.")
+        results[f"{megabytes} MB"] = {"ratio": ratio, "memory": memory, "rounds": [asdict(legs) for legs in rounds]}
+        command.write_result(arguments, results)
+        if ratio > RATIO or memory > MEMORY:
+            exit_code = 1
+    return exit_code
+
+
+def _measure_rounds(bench: Bench, count: int) -> list[Round[Leg]]:
+    say("round  script s  Requorum s  ratio  script MB  Requorum MB")
+    rounds = []
+    for number, legs in enumerate(in_turns(bench.floor, bench.requorum, count), 1):
+        times = f"{legs.floor.seconds:10.1f}{legs.runbook.seconds:12.1f}{legs.ratio():7.2f}"
+        say(f"{number:5}{times}{legs.floor.memory / 1e6:11.0f}{legs.runbook.memory / 1e6:13.0f}")
+        rounds.append(legs)
+    return rounds
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
