@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.remote import RemoteError
 from requorum.statefulset.facts.marker import Rebuild, Replacement, Restored, parse_marker
@@ -105,6 +106,16 @@ def test_a_begun_replacement_is_finished():
 
 def test_a_half_installed_rebuild_takes_no_other_snapshot():
     refusal(diagnose(survey(*HELD, marker=rebuilding("installing")), request="restore of cd"), "restore-other-snapshot")
+
+
+def test_a_begun_restore_does_not_turn_into_a_salvage():
+    refusal(diagnose(survey(*HELD, marker=rebuilding("stopping", request="restore of ab"))), "restore-unfinished")
+
+
+def test_a_half_installed_rebuild_can_lose_only_a_minority():
+    cluster = survey(*HELD, marker=rebuilding("installing"))
+    assert work_of(diagnose(cluster, decisions=Decisions(lost=("etcd-2",)))).start == ("etcd-0", "etcd-1")
+    refusal(diagnose(cluster, decisions=Decisions(lost=("etcd-1", "etcd-2"))), "restore-host-missing")
 
 
 def test_a_begun_rollback_must_be_finished():

@@ -58,11 +58,6 @@ def test_a_new_member_needs_room_beside_the_old_files():
     refusal(diagnose(ONE_DOWN, {2: Volume(listing(room=Room(1 << 20)))}), "data-no-space")
 
 
-@pytest.mark.parametrize("revision", [1, 5, REVISION + 100])
-def test_a_new_quorum_does_not_displace_the_real_data(revision):
-    refusal(diagnose(beside_new_quorum(revision), other_history=("etcd-2",)), "split-history")
-
-
 @pytest.mark.parametrize("revision", [1, 5])
 def test_a_new_quorum_does_not_displace_a_damaged_database(revision):
     damaged = volume(2, revision=0, has_writes=True, last=(2, 410), damage=("Its database is damaged.",))
@@ -75,11 +70,16 @@ def test_a_new_quorum_does_not_displace_a_member_whose_replacement_has_begun():
     refusal(diagnose(beside_new_quorum(1, marker=begun)), "split-history")
 
 
+@pytest.mark.parametrize(("revision", "advised"), [(1, "etcd-2"), (5, ""), (REVISION + 100, "")])
+def test_a_survivor_is_advised_only_if_the_other_side_has_no_write(revision, advised):
+    diagnosis = diagnose(beside_new_quorum(revision), other_history=("etcd-2",))
+    assert refusal(diagnosis, "split-history").decisions == Decisions(survivor=advised)
+
+
 @pytest.mark.parametrize("revision", [1, 5])
-def test_the_advised_survivor_rebuilds_from_the_real_data(revision):
-    cluster = beside_new_quorum(revision)
-    advised = refusal(diagnose(cluster, other_history=("etcd-2",)), "split-history").decisions
-    rebuild = work_of(diagnose(cluster, decisions=advised, other_history=("etcd-2",))).rebuild
+def test_choosing_the_failed_member_rebuilds_from_its_data(revision):
+    chosen = Decisions(survivor="etcd-2")
+    rebuild = work_of(diagnose(beside_new_quorum(revision), decisions=chosen, other_history=("etcd-2",))).rebuild
     assert rebuild.sources == ("etcd-2",)
     assert rebuild.pods == PODS
 
@@ -92,7 +92,10 @@ def test_choosing_the_new_quorum_names_the_loss():
 
 def test_ready_pods_with_different_data_need_a_survivor():
     diagnosis = diagnose(survey(serving(0, revision=2), serving(1, revision=2), serving(2)))
-    assert refusal(diagnosis, "split-history").decisions == Decisions(survivor="etcd-2")
+    problem = refusal(diagnosis, "split-history")
+    assert "etcd-2: revision 400" in problem.summary
+    assert "--survivor" in problem.remedy
+    assert not problem.decisions
 
 
 def test_a_requested_replacement_must_leave_a_quorum():

@@ -55,6 +55,17 @@ def test_such_a_chart_is_never_started_without_quorum(begun):
     refusal(diagnose(cluster), "chart-restores-snapshot")
 
 
+def test_such_a_chart_is_not_started_by_a_rollback():
+    cluster = survey(*(absent(number, RESTORING) for number in range(3)), of=RESTORING, marker=rebuilding("stopping"))
+    assert [problem.code for problem in plan_rollback(cluster).problems] == ["chart-restores-snapshot"]
+
+
+def test_a_member_of_such_a_chart_is_replaced_unless_a_restore_is_pending():
+    replicas = (serving(0, RESTORING), serving(1, RESTORING), crashing(2, RESTORING))
+    assert work_of(diagnose(survey(*replicas, of=RESTORING), {2: EMPTY})).replaced == ("etcd-2",)
+    refusal(diagnose(survey(*replicas, of=RESTORING, has_restore_list=True), {2: EMPTY}), "chart-restores-snapshot")
+
+
 def test_claims_that_scaling_deletes_are_refused_only_if_a_controller_could_restore_that():
     deleting = {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}
     assert work_of(diagnose_outage(workload(spec=deleting))).stops_all
@@ -88,7 +99,7 @@ class TestEveryRecovery:
     def test_no_member_is_started_with_force_new_cluster(self, diagnose_fault):
         """Each pod would remove the others, and serve as a cluster of one."""
         diagnosis = diagnose_fault(workload(env=environment(ETCD_FORCE_NEW_CLUSTER="true")))
-        assert not diagnosis.may_continue
+        refusal(diagnosis, "config-sets-force")
 
 
 def test_a_pod_that_still_has_an_empty_dir_from_an_earlier_template_is_never_stopped():
