@@ -84,7 +84,7 @@ class Recovery(Description[StatefulSetRun]):
             outdated = ", ".join(survey.outdated)
             yield (
                 "Warning",
-                f"A rollout is pending. Once the repaired pods are Ready, Kubernetes restarts {outdated}, which can interrupt writes.",
+                f"A rollout is pending. After the repair, it restarts {outdated}, which can interrupt writes.",
             )
         yield "Data loss", self.run.current_diagnosis.loss
 

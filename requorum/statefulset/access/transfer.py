@@ -7,6 +7,7 @@ once its member has stopped, and every block is still verified.
 from __future__ import annotations
 
 import hashlib
+import math
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -52,6 +53,7 @@ def fetch_directories(shell: PodShell, directories: Mapping[str, str], into: Pat
             receiver = _Receiver(shell.member, into, directories, task)
             for line in exchange.lines():
                 receiver.take(line, exchange)
+        receiver.require_complete()
         for name in earlier - receiver.files:
             (into / name).unlink()
     return receiver.changed
@@ -73,10 +75,12 @@ class _Receiver:
         self._task = task
         self._name = ""
         self._is_new = False
+        self._pending_lines = 0
         self.files: set[str] = set()
         self.changed: set[str] = set()
 
     def take(self, line: str, exchange: Exchange) -> None:
+        self._pending_lines -= 1
         match line.split():
             case ["file", name, length]:
                 self._begin_file(name, int(length))
@@ -93,6 +97,10 @@ class _Receiver:
             case _:
                 self._fail("The pod has sent something other than a block.")
 
+    def require_complete(self) -> None:
+        if self._pending_lines:
+            self._fail("A block is missing.")
+
     def _begin_file(self, name: str, length: int) -> None:
         label, _, file_name = name.partition("/")
         if label not in self._labels or not _FILE_NAME.fullmatch(file_name):
@@ -103,6 +111,7 @@ class _Receiver:
         path.touch(mode=0o600)
         os.truncate(path, length)
         self.files.add(name)
+        self._pending_lines += 1 + math.ceil(length / BLOCK_SIZE)
 
     def _write(self, number: int, block: bytes) -> None:
         with (self._into / self._name).open("r+b") as file:
