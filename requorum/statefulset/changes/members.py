@@ -117,7 +117,10 @@ class WriteFirstWal(LeaderChange):
         shell = session.maintenance_shell(self.workload, self.host)
         directories = self.directories
         shell.run("files.sh", "clear", *directories.arguments)
-        if shell.run("first_wal.sh", directories.new_data, directories.new_wal, *self._flags(cluster, learner)):
+        has_dns_record = shell.pod != self.host  # etcd resolves its own URL, which only a parked pod keeps in DNS.
+        if has_dns_record and shell.run(
+            "first_wal.sh", directories.new_data, directories.new_wal, *self._flags(cluster, learner)
+        ):
             return
         segment = f"{directories.new_wal}/{sandbox_log.SEGMENT}"
         with temp_directory() as work:

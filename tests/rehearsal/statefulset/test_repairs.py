@@ -27,11 +27,11 @@ def test_two_of_five_are_replaced_under_an_approved_plan_and_with_workers(deploy
     user.assert_recovered()
 
 
-def test_bitnamis_empty_member_id_with_tls_and_a_password(deploy, tmp_path):
+def test_bitnamis_outdated_member_id_with_tls_and_a_password(deploy, tmp_path):
     etcd = deploy(flavour="bitnami-old", password=True, tls=True)
     user = User(etcd, tmp_path)
     with faults.crashed(etcd, 2) as [volume]:
-        (volume / "data/member_id").write_text("")
+        (volume / "data/member_id").write_text("1234abcd")
     etcd.wait_down(2)
     assert "member_id" in user.run("recover")
     user.assert_recovered()
