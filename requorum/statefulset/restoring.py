@@ -16,7 +16,7 @@ from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.sandbox import PodSandbox
 from requorum.statefulset.data.snapshot import Ingredients, describe_restored, digest_keys
 from requorum.statefulset.facts.marker import Restored
-from requorum.statefulset.rules.members import ask_for_survivor
+from requorum.statefulset.rules.members import ask_among_volumes
 from requorum.statefulset.rules.outage import check_accepted, check_no_greater_loss
 from requorum.statefulset.rules.work import Forecast
 from requorum.statefulset.run import StatefulSetRun
@@ -46,8 +46,7 @@ class StoppedVolumes:
         if not forecast.sha256 and any(
             self._copies.shares_history(*pair) is False for pair in combinations(volumes, 2)
         ):
-            revisions = {name: volume.highest_revision for name, volume in volumes.items()}
-            problems.append(ask_for_survivor("The stopped volumes have different histories.", revisions))
+            problems.append(ask_among_volumes("The stopped volumes have different histories.", volumes))
         return problems or list(check_accepted(forecast, run.inventory.decisions))
 
     def make_snapshot(self, shell: PodShell) -> Restored:

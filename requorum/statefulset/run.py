@@ -50,6 +50,7 @@ class On(str, Enum):
     INSTALLED = "installed"
     RESTORED_START_ONCE = "restored start"
     RESTORED = "restored"
+    AGREEMENT_ONCE = "agreement"
     ROLLBACK_ONCE = "rollback"
     ROLLED_BACK = "rolled back"
 
@@ -156,6 +157,7 @@ class StatefulSetRun(BaseRun):
         roles[On.STOPPED] = () if work.stops_all else work.replaced
         roles[On.REPLACED] = work.replaced
         roles[On.REMOVAL_ONCE] = bool(work.replacements or work.removals)
+        roles[On.AGREEMENT_ONCE] = work.repairs or not work.stops_all
         roles[On.QUOTA_ONCE] = work.frees_space
         roles[On.ALARM_ONCE] = work.frees_space or work.disarms_corrupt
         if work.repairs and not work.forecast:

@@ -14,9 +14,9 @@ from requorum.statefulset.api import (
 )
 
 
-@step(80, "Verify that all members have the same data", on=On.ACTS_ONCE, when=ACTS)
+@step(80, "Verify that all members have the same data", on=On.AGREEMENT_ONCE, when=ACTS)
 def test_members_agree(statefulset: StatefulSet) -> None:
-    """Each member hashes its keys at the same revision."""
+    """Each member hashes its keys at the same revision. A plain rebuild has already compared each with the snapshot."""
     with postcondition("every member serves the same data"):
         wait_for(lambda: statefulset.check_agreement(statefulset.work.final_members), [], statefulset.start_seconds)
 

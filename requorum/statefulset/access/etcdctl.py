@@ -51,7 +51,9 @@ class Etcdctl:
         has_shell = self._needs_shell
         etcdctl = [*self._command(host, seconds, has_shell=has_shell), *words]
         start = ["exec", self.pod.name, "-c", self.pod.container["name"]]
-        shown = harmless(shlex.join(["kubectl", *start, "--", *etcdctl]))
+        shown = shlex.join(["kubectl", *start, "--", *etcdctl])
+        if words[0] != "get":  # The output of any other command has no keys.
+            shown = harmless(shown)
         if has_shell:
             start += ["-i", "--", "sh", "-c", load_script("etcdctl.sh"), "etcdctl"]
         else:
@@ -73,6 +75,10 @@ class Etcdctl:
     def revision(self) -> int:
         """Return the revision of a linearizable read, which only a member with quorum serves."""
         return self._query(lambda output: int(json.loads(output)["header"]["revision"]), "get", PROBE, "--keys-only")
+
+    def count_keys(self) -> int:
+        words = ["get", "", "--from-key", "--keys-only", "--limit=1"]
+        return self._query(lambda output: int(json.loads(output).get("count", 0)), *words, seconds=30)
 
     def hash(self, revision: int, database_size: int) -> int:
         """Return the hash of the keys up to a revision."""

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple, cast
 
 from requorum.remote.result import as_text
 
@@ -92,7 +92,8 @@ class Proxy:
             stderr=subprocess.DEVNULL,
             start_new_session=True,  # After Ctrl-C, the run still has to remove its pods and its lock.
         )
-        select.select([self._supervisor.stdout], [], [], _START_SECONDS)  # kubectl prints a line once it listens.
+        output = cast(IO[bytes], self._supervisor.stdout)
+        select.select([output], [], [], _START_SECONDS)  # kubectl prints a line once it listens.
 
     def _read_log(self) -> str:
         with suppress(OSError):

@@ -108,6 +108,8 @@ class Surveyor:
         try:
             if replica.revision < newest or replica.fingerprint:
                 replica = replace(replica, revision=etcdctl.revision())
+            if replica.fingerprint and replica.key_count is None:
+                replica = replace(replica, key_count=etcdctl.count_keys())
             revision = min(newest, replica.revision)
             value = etcdctl.hash(revision, status.db_bytes)
         except EtcdctlError as error:

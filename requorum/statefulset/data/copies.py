@@ -112,6 +112,7 @@ class Copies:
             member_id=inspection.member_id,
             cluster_id=inspection.cluster_id,
             revision=inspection.revision or 0,
+            key_count=database.usage.keys if database.usage else None,
             unapplied_writes=inspection.unapplied_writes or 0,
             last=inspection.last,
             members=data.members,

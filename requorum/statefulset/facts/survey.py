@@ -43,6 +43,8 @@ class Replica:
     """Set if it has served a linearizable read."""
     revision: int = 0
     fingerprint: Fingerprint | None = None
+    key_count: int | None = None
+    """It is read only if the members differ."""
     error: str = ""
     """Why etcdctl has failed in its pod."""
     node_error: str = ""

@@ -66,6 +66,7 @@ class Volume:
     cluster_id: int = 0
     revision: int = 0
     """That of the database; 0 if it is unreadable."""
+    key_count: int | None = None
     unapplied_writes: int = 0
     last: tuple[int, int] = (0, 0)
     """The term and index of the newest entry."""

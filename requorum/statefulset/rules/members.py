@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from requorum import invocation
+from requorum.audit.text import plural
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import NOSPACE
 from requorum.diagnosis.wording import command, lines, rerun_with
@@ -93,13 +93,16 @@ def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisi
             yield problem.offering(decision, f"Only if that member runs nowhere, {rerun_with(decision)}.")
 
 
-def ask_for_survivor(finding: str, revisions: Mapping[str, int]) -> Problem:
+def ask_for_survivor(finding: str, revisions: Mapping[str, int], key_counts: Mapping[str, int]) -> Problem:
     """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster.
 
     A pod is recommended only if no other has any write. A revision of 0 is unknown.
     """
-    ordered = sorted(revisions, key=lambda name: revisions[name] or math.inf)
-    listed = [command(f"{name}: revision {revisions[name] or 'unknown'}") for name in sorted(revisions)]
+    ordered = sorted(revisions, key=lambda name: (not revisions[name], key_counts.get(name, 0), revisions[name]))
+    listed = []
+    for name in sorted(revisions):
+        keys = f", {plural(key_counts[name], 'key')}" if revisions[name] and name in key_counts else ""
+        listed.append(command(f"{name}: revision {revisions[name] or 'unknown'}{keys}"))
     summary = lines(finding, *listed)
     remedy = (
         "Choose the pod whose data is kept. Any other history is moved aside, and clients no longer see its writes."
@@ -114,6 +117,12 @@ def ask_for_survivor(finding: str, revisions: Mapping[str, int]) -> Problem:
     return problem
 
 
+def ask_among_volumes(finding: str, volumes: Mapping[str, Volume]) -> Problem:
+    revisions = {name: volume.highest_revision for name, volume in volumes.items()}
+    key_counts = {name: volume.key_count for name, volume in volumes.items() if volume.key_count is not None}
+    return ask_for_survivor(finding, revisions, key_counts)
+
+
 def check_served_data(survey: Survey) -> list[Problem]:
     if len(survey.histories) < 2:
         return []
@@ -121,4 +130,9 @@ def check_served_data(survey: Survey) -> list[Problem]:
     revisions = {}
     for first, *_ in reversed(survey.histories):
         revisions[first.name] = first.fingerprint.revision if first.fingerprint else first.revision
-    return [ask_for_survivor(f"The pods serve different data, whether or not they are Ready: {sides}.", revisions)]
+    key_counts = {replica.name: replica.key_count for replica in survey.serving if replica.key_count is not None}
+    return [
+        ask_for_survivor(
+            f"The pods serve different data, whether or not they are Ready: {sides}.", revisions, key_counts
+        )
+    ]

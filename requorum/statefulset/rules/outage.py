@@ -22,7 +22,12 @@ from requorum.statefulset.facts.marker import PLAIN_RESTORE, Rebuild, Replacemen
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
-from requorum.statefulset.rules.members import Examined, ask_for_survivor, check_strangers, examine_members
+from requorum.statefulset.rules.members import (
+    Examined,
+    ask_among_volumes,
+    check_strangers,
+    examine_members,
+)
 from requorum.statefulset.rules.repair import check_quota, complete_repair
 from requorum.statefulset.rules.traps import (
     check_scaling,
@@ -95,8 +100,8 @@ def _find_discarded(
     if decisions.survivor in written:
         return tuple(pod for pod in written if {decisions.survivor, pod} in conflicts)
     if conflicts or len(survey.histories) > 1:
-        revisions = {pod: volumes[pod].highest_revision for pod in written}
-        raise RefusalError([ask_for_survivor("The volumes have different histories.", revisions)])
+        choices = {pod: volumes[pod] for pod in written}
+        raise RefusalError([ask_among_volumes("The volumes have different histories.", choices)])
     return ()
 
 

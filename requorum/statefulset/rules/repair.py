@@ -21,7 +21,7 @@ from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
 from requorum.statefulset.rules.members import (
-    ask_for_survivor,
+    ask_among_volumes,
     check_served_data,
     check_strangers,
     examine_members,
@@ -64,7 +64,7 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         elif _has_other_writes(name, volume, kept[0], inspector):
             if decisions.survivor == name:
                 return None
-            _require_survivor(name, volume, kept, decisions)
+            _require_survivor(name, volume, kept, decisions, inspector)
             replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
         elif begun:
             replacements += begun
@@ -132,11 +132,13 @@ def _has_other_writes(name: str, volume: Volume, serving: Replica, inspector: In
     return is_shared is None or volume.unapplied_writes > 0
 
 
-def _require_survivor(name: str, volume: Volume, kept: Sequence[Replica], decisions: Decisions) -> None:
+def _require_survivor(
+    name: str, volume: Volume, kept: Sequence[Replica], decisions: Decisions, inspector: Inspector
+) -> None:
     if decisions.survivor not in names_of(kept):
         finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
-        revisions = {name: volume.highest_revision, kept[0].name: kept[0].revision}
-        raise RefusalError([ask_for_survivor(finding, revisions)])
+        choices = {name: volume, kept[0].name: inspector.served(kept[0])}
+        raise RefusalError([ask_among_volumes(finding, choices)])
 
 
 def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_size: int, inspector: Inspector) -> Work:

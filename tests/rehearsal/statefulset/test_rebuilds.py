@@ -100,7 +100,8 @@ def test_emptied_pods_have_bootstrapped_a_cluster(deploy, tmp_path):
     etcd.start(0)
     wait.until(lambda: etcd.pod(0)["status"]["phase"] == "Running", "the survivor starts", within=60, every=1)
     assert "[split-history]" in user.run("recover", exit=6)
-    user.run("recover", "--survivor", "etcd-0", "--accept-loss")
+    assert "etcd-0: revision 2, 100 keys" in user.output
+    user.run("recover", "--survivor", "etcd-0")
     user.assert_recovered()
 
 

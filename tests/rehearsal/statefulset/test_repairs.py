@@ -62,6 +62,23 @@ def test_a_full_quota(deploy, tmp_path):
     user.pytest("checks")
 
 
+def test_a_raised_quota_reaches_pods_that_no_rollout_replaces(deploy, tmp_path):
+    def limit(manifest):
+        manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000")
+        manifest.spec["updateStrategy"] = {"type": "OnDelete"}
+
+    etcd = deploy(members=1, edit=limit)
+    user = User(etcd, tmp_path)
+    with suppress(LabError):
+        etcd.fill(megabytes=20)
+    user.keys = etcd.read_all(0, "/app/")
+    assert "[quota-full]" in user.run("recover", exit=6)
+    etcd.namespace.kubectl("set", "env", "statefulset/etcd", "ETCD_QUOTA_BACKEND_BYTES=100000000")
+    user.spec = etcd.statefulset()["spec"]
+    user.run("recover")
+    user.assert_recovered()
+
+
 def test_an_intact_majority_is_only_started(deploy, tmp_path):
     etcd = deploy()
     user = User(etcd, tmp_path)
