@@ -127,7 +127,8 @@ class WriteFirstWal(LeaderChange):
             with (work / "wal").open("wb") as file:
                 sandbox_log.write_empty_log(file, learner.id, cluster.cluster_id)
             upload(shell, work / "wal", segment, "Upload the first WAL")
-        shell.run('dd if=/dev/null of="$1" bs=1000000 seek=64', segment)  # etcd preallocates this much.
+        # etcd preallocates 64 MB, and a shorter segment looks truncated.
+        shell.run('dd if=/dev/null of="$1" bs=1000000 seek=64 && mkdir -p "$2/member"', segment, directories.new_data)
 
     def _flags(self, cluster: MemberList, learner: Member) -> list[str]:
         settings = self.workload.settings(self.host)

@@ -179,6 +179,10 @@ def _describe_work(survey: Survey, work: Work) -> Diagnosis:
 def diagnose_without_volumes(survey: Survey) -> Diagnosis:
     """Return the verdict of a check, which creates no pod and so has only etcd's answers and the logs."""
     diagnosis = _describe_state(survey)
+    if survey.marker and not survey.serving:
+        return replace(
+            diagnosis, verdict=Verdict.UNFINISHED, meaning="A recovery has begun, and has not finished.", down=True
+        )
     unusable = [replica for replica in survey.failed if replica.log.crash or replica.log.is_rejected]
     if not survey.serving and len(survey.replicas) - len(unusable) < quorum_of(len(survey.replicas)):
         return replace(diagnosis, verdict=Verdict.LOST)

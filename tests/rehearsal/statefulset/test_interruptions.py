@@ -69,7 +69,7 @@ def test_a_rebuild_is_rolled_back_from_another_machine(deploy, tmp_path):
     user.kill(user.recover_until(has_installed))
     [old_wal] = etcd.volume(0).glob("requorum-*/old/wal/*.wal")
     inode = old_wal.stat().st_ino
-    assert "ROLLED BACK" in user.run("abort", "--reports=elsewhere")
+    assert "ABORTED" in user.run("abort", "--reports=elsewhere")
     user.assert_nothing_left()
     assert (etcd.volume(0) / "wal" / old_wal.name).stat().st_ino == inode
     assert [path for member in etcd.members for path in etcd.volume(member).glob("requorum-*")] == []
