@@ -135,8 +135,10 @@ class Operations:
         return [RetainClaims(CONTROL_NODE, self._workload)]
 
     def hold_names(self) -> list[Change]:
+        """A pod without a claim stays pending until the StatefulSet creates one."""
         mounted = tuple(name for name in self.run.rebuild.pods if name not in self.run.work.lost)
-        return [HoldNames(CONTROL_NODE, self._workload, (*mounted, *self.run.work.replaced), mounted)]
+        hold = HoldNames(CONTROL_NODE, self._workload, (*mounted, *self.run.work.replaced))
+        return [hold, *(MountVolume(name, self._workload) for name in mounted)]
 
     def fetch_volume(self, member: str) -> list[Change]:
         to = self.run.backup_folder / member

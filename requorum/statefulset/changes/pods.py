@@ -74,8 +74,6 @@ class HoldNames(ClusterChange):
     """Replace the members' pods with maintenance pods of the same names. No controller can then start a member."""
 
     names: tuple[str, ...]
-    mounted: tuple[str, ...]
-    """Those that have a claim. The others stay pending until the StatefulSet creates one."""
 
     def describe(self) -> str:
         return f"scale statefulset/{self.workload.name} to 0, and create the maintenance pods {', '.join(self.names)}"
@@ -94,8 +92,6 @@ class HoldNames(ClusterChange):
             return ""
 
         self._await(find_unheld)
-        for name in self.mounted:
-            await_shell(session.kubectl, self.workload, name, name)
 
 
 @dataclass(frozen=True)

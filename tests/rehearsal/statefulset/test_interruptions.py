@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import threading
 from contextlib import contextmanager, suppress
@@ -37,7 +38,7 @@ def test_a_kill_at_every_change(deploy, tmp_path, fault):
     def is_new_change(record):
         if record["kind"] != "change-intended":
             return False
-        change = (record["step"].partition("[")[0], *record["shown"].split()[:2])
+        change = (record["step"].partition("[")[0], *re.sub(r"\d", "", record["shown"]).split()[:3])
         if change in killed:
             return False
         killed.append(change)

@@ -47,7 +47,7 @@ def apply(session, *changes):
 
 
 def test_claims_are_retained_at_zero_replicas_and_the_spec_is_restored(api, session):
-    apply(session, WriteMarker("", TRICKY, marker(deleted_claims=True)), HoldNames("", TRICKY, PODS, PODS))
+    apply(session, WriteMarker("", TRICKY, marker(deleted_claims=True)), HoldNames("", TRICKY, PODS))
     apply(session, Scale("", TRICKY, 3), RemoveMarker("", TRICKY))
     specs = [version["spec"] for version in api.versions]
     assert {spec[POLICY]["whenScaled"] for spec in specs if spec["replicas"] < 3} == {"Retain"}
@@ -56,7 +56,7 @@ def test_claims_are_retained_at_zero_replicas_and_the_spec_is_restored(api, sess
 
 
 def test_a_member_starts_although_no_earlier_one_is_ready(session):
-    apply(session, HoldNames("", TRICKY, PODS, PODS), Scale("", TRICKY, 3), StartMember("etcd-2", TRICKY))
+    apply(session, HoldNames("", TRICKY, PODS), Scale("", TRICKY, 3), StartMember("etcd-2", TRICKY))
     assert [session.pods()[name].is_ours for name in PODS] == [True, True, False]
 
 
