@@ -35,7 +35,7 @@ spec:
     image: $image
     command: [sh, -c, 'trap "exit 0" TERM; sleep 3600 & wait']
     securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-    volumeMounts: [{name: data, mountPath: /data}, {name: work, mountPath: /work}]
+    volumeMounts: [{name: data, mountPath: /data}, {name: work, mountPath: /scratch}]
   volumes:
   - {name: data, persistentVolumeClaim: {claimName: data-$1}}
   - {name: work, emptyDir: {}}
@@ -47,7 +47,7 @@ fetch_survivor() {
     local size checksum
     mkfifo reply
     kubectl exec -i etcd-0 -- sh -ec '
-        cd /work
+        cd /scratch
         tar --sparse --exclude="*.tmp" -cf volume.tar -C /data member wal
         stat -c %s volume.tar
         sha256sum volume.tar
@@ -64,8 +64,8 @@ fetch_survivor() {
 
 restore() {
     kubectl exec -i "$1" -- sh -ec "
-        cat > /work/db
-        etcdutl snapshot restore /work/db --skip-hash-check --data-dir=/data/new --name=$1 \
+        cat > /scratch/db
+        etcdutl snapshot restore /scratch/db --skip-hash-check --data-dir=/data/new --name=$1 \
             --initial-advertise-peer-urls=http://$1.etcd:2380 --initial-cluster=$cluster \
             --initial-cluster-token=rebuilt" < member/snap/db
 }

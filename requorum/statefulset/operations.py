@@ -112,7 +112,7 @@ class Operations:
     def join(self, member: str) -> list[Change]:
         workload = self._workload
         work = self.run.work
-        # The members join in the order of their names, and an earlier one may have become the leader.
+        # A member that has joined earlier may have become the leader.
         voters = (*work.kept, *(name for name in work.replaced if name != member))
         directories = Directories.of(workload, member, self.run.name)
         changes: list[Change] = [

@@ -68,7 +68,7 @@ def remove_own_pods(kubectl: Kubectl, is_chosen: Callable[[Pod], bool], seconds:
 
 
 class TemporaryPods:
-    """The clients and readers of one process."""
+    """The clients and readers of one process. `announce` tells the operator about each kind once."""
 
     def __init__(self, kubectl: Kubectl) -> None:
         self._kubectl = kubectl

@@ -1,6 +1,6 @@
 """Plan the work for a cluster that has quorum.
 
-Invariant: a member's data is given up only if the serving cluster has all of it, or the operator has chosen that cluster.
+Invariant: a member's data is discarded only if the serving cluster has all of it, or the operator has chosen that cluster.
 Emptied pods can bootstrap a cluster with the old ID, and the failed member then has the only copy of the real data.
 """
 

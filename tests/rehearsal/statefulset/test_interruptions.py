@@ -29,7 +29,7 @@ def remove_one(etcd):
 
 @pytest.mark.parametrize("fault", [remove_one, lose_quorum])
 def test_a_kill_at_every_change(deploy, tmp_path, fault):
-    """Each rerun is killed at the first change that no earlier one was killed at. Parallel members count as one."""
+    """Each rerun is killed at the first change that no earlier one was killed at. The members count as one."""
     etcd = deploy()
     user = User(etcd, tmp_path)
     fault(etcd)
