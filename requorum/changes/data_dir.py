@@ -9,6 +9,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.system import BACKUP_PREFIX
 from requorum.facts.shell import NEEDED
+from requorum.remote.sync import SYNC_PROGRAM
 
 MOVE_FUNCTIONS = f"""{NEEDED}
 passes() {{ ls "$1" 2>/dev/null | grep -xE '[0-9]+(\\.part)?' | sort -n; }}  # list the passes in a directory, in order
@@ -36,7 +37,8 @@ move_into() {{  # move each NUL-terminated path on stdin into $1, completely or 
       [ "$(stat -L -c %d "${{entry%/*}}")" != "$(stat -L -c %d "$1")" ]; then
       # Across file systems: copy, rename the complete copy, then delete the source. A kill may come in between.
       if [ ! -e "$to" ]; then
-        rm -rf "$new" && cp -a -T "$entry" "$new" && find "$new" \\( -type f -o -type d \\) -exec sync {{}} + || return 1
+        rm -rf "$new" && cp -a -T "$entry" "$new" &&
+          find "$new" \\( -type f -o -type d \\) -exec {SYNC_PROGRAM} {{}} + || return 1
         mv -nT "$new" "$to" || return 1
       fi
       # A directory may be partly deleted already. Whatever is left of it must be in the copy.

@@ -19,6 +19,7 @@ from typing import TypeVar
 from requorum.remote import lock as hostlock
 from requorum.remote import watch
 from requorum.remote.result import Output, as_text
+from requorum.remote.sync import with_sync
 
 Key = TypeVar("Key", bound=str)
 
@@ -130,6 +131,7 @@ def wrap(
     input follows that data. For a script that reports its progress, `seconds` is the longest time without any.
     """
     prologue = _prologue(mark)
+    script = with_sync(script)
     if watch.is_watched(script):
         prologue = f"{prologue}; {watch.STALL_GUARD % _seconds(seconds)}"
         script, seconds = watch.with_watch(script), max(seconds, watch.LONGEST_SECONDS)

@@ -18,11 +18,11 @@ _PLAIN, _GZIP = b"p", b"z"
 
 SEND = f"""
 send() {{  # a filter: the probe as it is; then, if there is more, one byte, a mark, and the rest
-  local began=$(date +%s%3N) next
+  local began=$(date +%s%N) next
   head -c {PROBE} && next=$(head -c 1 | base64) || return 1
   [ -n "$next" ] || return 0
   base64 -d <<< "$next" || return 1
-  if [ $(($(date +%s%3N) - began)) -gt {SLOW_MILLISECONDS} ]; then printf {_GZIP.decode()} && gzip -1
+  if [ $((($(date +%s%N) - began) / 1000000)) -gt {SLOW_MILLISECONDS} ]; then printf {_GZIP.decode()} && gzip -1
   else printf {_PLAIN.decode()} && cat; fi
 }}
 """

@@ -9,6 +9,7 @@ from requorum.changes.base import Change, quote
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.facts.state.v2_api import CTL2, DENIED
 from requorum.parsing.backup_names import SUMS
+from requorum.remote.sync import SYNC_PROGRAM
 
 COPY = "copy.keys"
 """The keys in the copy of the data directory that was made while there was no quorum."""
@@ -161,7 +162,8 @@ fi""")
         remove = f" && rm -rf {quote(self.lists)}" if self.lists else ""
         lines.append(f"""clean || {{ drop; return 1; }}
 (cd "$part" && find . -type f ! -name {SUMS} -print0 | sort -z | xargs -0 -r sha256sum > {SUMS}) &&
-  find "$part" -type f -print0 | xargs -0 -r sync && mv -T "$part" "$to" && sync "$(dirname "$to")"{remove} && return 0
+  find "$part" -type f -print0 | xargs -0 -r {SYNC_PROGRAM} &&
+    mv -T "$part" "$to" && sync "$(dirname "$to")"{remove} && return 0
 drop""")
         return "\n".join(lines)
 

@@ -261,7 +261,7 @@ class AwaitPod(Change):
 old() {{ read -r stat 2>/dev/null < /proc/{self.pid}/stat && set -- ${{stat##*) }} && [ "${{20}}" = {self.started} ]; }}
 is_current() {{  # compares the old process's age with the manifest's, in milliseconds
   local up now edited
-  read -r up _ < /proc/uptime && now=$(date +%s%3N) && edited=$(stat -c %.3Y {MANIFEST}) || return 1
+  read -r up _ < /proc/uptime && now=$(($(date +%s%N) / 1000000)) && edited=$(stat -c %.3Y {MANIFEST}) || return 1
   edited=$((now - ${{edited/[.,]/}}))
   [ $((10#${{up/./}} * 10 - {self.started} * 1000 / $(getconf CLK_TCK 2>/dev/null || echo 100))) -lt $edited ] ||
     [ $edited -ge {RESTART_SECONDS}000 ]

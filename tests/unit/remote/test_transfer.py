@@ -10,7 +10,7 @@ import pytest
 
 from requorum.remote.transfer import MALFORMED, PROBE, SEND, decode, received
 
-SLOW_CLOCK = "date() { [ -e began ] && echo 9000 || { : > began; echo 0; }; }"
+SLOW_CLOCK = "date() { [ -e began ] && echo 9000000000 || { : > began; echo 0; }; }"
 STOPPED_CLOCK = "date() { echo 0; }"
 
 

@@ -1,0 +1,19 @@
+"""Make `sync FILE...` flush only those files and report a write error, also on a host that has uutils."""
+
+from __future__ import annotations
+
+import re
+
+from requorum.bundle import shell_script
+
+SYNC_PROGRAM = """bash --norc -c 'sync "$@"' sync"""
+"""Use this in place of `sync` after `xargs` or `find -exec`, which cannot call a shell function."""
+
+_CALL = re.compile(r"(?<![\w-])sync ")
+
+
+def with_sync(script: str) -> str:
+    """Return the script with `sync.sh` in front, if it calls `sync`."""
+    if not _CALL.search(script):
+        return script
+    return shell_script("remote/sync.sh") + script
