@@ -77,6 +77,7 @@ SECONDS_PER_TEST = {
     "tests/rehearsal/*": 60,
     "tests/tail/test_random_damage.py": 25,
     "tests/tail/test_openssl.py": 1,
+    "tests/tail/test_same_subject.py": 1,
     "tests/tail/test_database_file.py": 2,
     "tests/tail/test_free_pages.py": 2,
     "tests/tail/test_get.py": 3,

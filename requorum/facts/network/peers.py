@@ -8,12 +8,16 @@ from dataclasses import dataclass
 from enum import Enum
 from urllib.parse import urlsplit
 
+from requorum.bundle import shell_script
 from requorum.etcd.config.model import EtcdConfig, is_url
 from requorum.facts.network.ports import SECONDS
 from requorum.facts.shell import NAMES, VALID
 
 ASK = (
-    f"{NAMES}{VALID}limit={SECONDS}"
+    NAMES
+    + VALID
+    + shell_script("facts/pki/same_subject.sh")
+    + f"limit={SECONDS}"
     + r"""
 inside=()
 [ ! -e /proc/$pid/ns/net ] || [ /proc/$pid/ns/net -ef /proc/self/ns/net ] ||
@@ -37,6 +41,12 @@ until_status() {  # reads the process ID of a client, prints its output, and end
     [[ $line != *HTTP/1.* ]] || { kill $client; return; }  # etcd keeps a peer connection open for 5 s after its response.
   done
 }
+request_tls() {  # sends $request through s_client with options $2..., which can read the CAs in $1 from descriptor 3
+  printf "$request" | {
+    echo $BASHPID; exec timeout $limit "${inside[@]}" openssl s_client -quiet "${@:2}" 2>&1 3< <(printf '%s\n' "$1")
+  } | until_status
+  return ${PIPESTATUS[1]}
+} 2>/dev/null
 ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, and prints the outcome and its reason
   local at=${1#*://} host port addresses address said code tls=() verify=-verify_ip request='GET /version HTTP/1.0\r\n\r\n'
   at=${at%%/*}; port=${at##*:}; host=${at%:*}; host=${host//[][]/}; addresses=$host
@@ -59,7 +69,8 @@ ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, 
   if [[ $1 == https:* ]]; then
     type -P openssl > /dev/null && [[ -z $4 || -r $4 ]] || { echo CONNECTED; return; }
     # OpenSSL 1.0.2 ignores verification errors without -verify, and has other options for sending a chain.
-    [ -z "$2" ] || tls+=(-CAfile /dev/fd/3 -partial_chain -verify 8 -verify_return_error $verify "$host")
+    local checks=() shown
+    [ -z "$2" ] || checks=(-CAfile /dev/fd/3 -partial_chain -verify 8 -verify_return_error $verify "$host")
     # With those, it withholds a certificate that is signed with SHA-512, so they are used only for a chain.
     local identity=(-cert "$3" -key "$4") trusted=valid
     if [[ $(openssl s_client -help 2>&1) == *-cert_chain* ]]; then identity+=(-cert_chain "$3") trusted=cat
@@ -67,16 +78,17 @@ ask() {  # requests /version from URL $1 with CA $2, certificate $3 and key $4, 
     fi
     [ -z "$3" ] || tls+=("${identity[@]}")
     [[ $address != *:* ]] || address=[$address]
-    said=$(exec 2>/dev/null 3< <($trusted "${2:-/dev/null}" 2>/dev/null)
-      printf "$request" | {
-        echo $BASHPID; exec timeout $limit "${inside[@]}" openssl s_client -quiet -connect "$address:$port" "${tls[@]}" 2>&1
-      } | until_status
-      exit ${PIPESTATUS[1]})
+    tls+=(-connect "$address:$port")
+    said=$(request_tls "$($trusted "${2:-/dev/null}" 2>/dev/null)" "${tls[@]}" "${checks[@]}"); code=$?
+    if [[ -n $2 && $said == *'verify error'* ]] &&
+      shown=$(timeout $limit "${inside[@]}" openssl s_client "${tls[@]}" < /dev/null 2>/dev/null | vouch_for_same_subject "$2")
+    then said=$(request_tls "$shown" "${tls[@]}" "${checks[@]}"); code=$?
+    fi
   else
     said=$(timeout $limit "${inside[@]}" bash -c 'exec 3<> "/dev/tcp/$0/$1" && printf "$2" >&3 && head -c 12 <&3' \
-      "$address" "$port" "$request" 2>&1)
+      "$address" "$port" "$request" 2>&1); code=$?
   fi
-  case $?:$said in
+  case $code:$said in
     *HTTP/1.?\ 200*) echo ANSWERED;;
     *HTTP/1.* | *[Uu]'nknown option'*) echo CONNECTED;;
     124:*) echo SILENT;;
