@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from requorum.changes.base import ChangeFailedError, quote
 from requorum.etcd.storage.expected_state import WITH_LEASES
-from requorum.facts.deployment.runtime import ETCD, FIND
+from requorum.facts.deployment.runtime import ETCD, FIND, TOOLS
 from requorum.facts.machine.disk import MEASURE
 
 SECONDS = 60
@@ -224,12 +224,19 @@ def run_to_end(flags: str) -> str:
 
 
 def _start(functions: str) -> str:
-    return f"""case $etcd in  # copy from /proc: the data's owner cannot enter another process's root, and that process may exit
-  /proc/*) cp -L "$etcd" "$scratch/{NAME}" || return 1;;
+    # The data's owner cannot enter another process's root, and perhaps not the directory of the extracted programs.
+    # An open file needs neither. But it keeps a container's file system busy, so a copy is preferred if it can run.
+    return f"""opened=/dev/null
+case $etcd in
+  /proc/*)
+    cp -L "$etcd" "$scratch/{NAME}" || return 1
+    "$scratch/{NAME}" --version &> /dev/null || opened=$etcd;;
+  {TOOLS}/*) opened=$etcd;;
   *) ln -s "$etcd" "$scratch/{NAME}" || return 1;;
 esac
+[ "$opened" = /dev/null ] || ln -sf /proc/self/fd/7 "$scratch/{NAME}" || return 1
 chown -R "$uid:$gid" "$scratch" && chmod -R u+rwX,go= "$scratch/data" || return 1
-etcd_login=$etcd_login unshare --net --mount -- bash -c "$(declare -f {functions}); inside" >&2"""
+etcd_login=$etcd_login unshare --net --mount -- bash -c "$(declare -f {functions}); inside" 7< "$opened" >&2"""
 
 
 # Queries for the v3 keys. Each defines the function `ask` (see `INSIDE`).

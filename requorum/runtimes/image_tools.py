@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from requorum.bundle import shell_script
 from requorum.changes.base import Change, quote
 from requorum.facts.containers.docker import START_ALONE
 from requorum.facts.deployment.image_files import IMAGE_FILES
@@ -16,6 +17,14 @@ _OPTIONAL = "etcdutl"
 _CONTAINER = "requorum-tools"
 CRASH_LOOP_SECONDS = 60
 """How long to wait for a crash-looping container to appear. It is restarted after 10 s, then after 20 s."""
+
+DIRECTORY_FUNCTIONS = shell_script("runtimes/tools_directory.sh")
+IS_DORMANT_FUNCTION = f"is_dormant() {{ {IS_DORMANT}; }}\n"
+NO_PLACE = "There is no directory from which the programs of etcd's image can run:"
+NO_PLACE_ADVICE = (
+    "Make one of these directories usable. If programs cannot run there, look for the mount option noexec, or a policy "
+    "of fapolicyd or SELinux. You can instead install etcd and etcdctl of the image's version on the host."
+)
 
 
 @dataclass(frozen=True)
@@ -58,10 +67,9 @@ for folder in {BIN_DIRECTORIES}; do
   {copy} {_CONTAINER}:/$folder/{_OPTIONAL} {TOOLS}/{_OPTIONAL}.part > /dev/null 2>&1 && break
 done
 exit 0"""
-        return f"""{TOOL}{FIND}{IMAGE_FILES}
-local dormant=
+        return f"""{TOOL}{FIND}{IMAGE_FILES}{DIRECTORY_FUNCTIONS}{IS_DORMANT_FUNCTION}
+local dormant= place
 find_runtime
-mkdir -p -m 0755 {TOOLS} && rm -f {TOOLS_IMAGE} {NO_TOOLS} {TOOLS}/{_OPTIONAL}{{,.part}} || return 1
 copy_from_running() {{  # copies from the running etcd's root
   local name from
   for name in {names}; do
@@ -82,7 +90,7 @@ copy_from_image() {{
     with_image "$image" copy_from_root || {{ pull_image "$image" && with_image "$image" copy_from_root; }} && return
     type -P docker > /dev/null && [ $SECONDS -lt 30 ] || return 1  # cri-dockerd; no time for a second pull
   fi
-  [ {self.engine} != docker ] || ! {IS_DORMANT} || {{
+  [ {self.engine} != docker ] || ! is_dormant || {{
     dormant=$'\\nDocker is stopped. Start it without starting the unit of etcd, then rerun:\\n  {START_ALONE}'; return 1; }}
   # Time-limited, so that a hanging Docker daemon leaves time for the fallbacks.
   timeout -k 5 240 bash -c {quote(via_engine)}
@@ -93,10 +101,14 @@ copy_from_crashing() {{  # the same for a crash-looping container; under CRI-O, 
   until copy_from_running; do [ $SECONDS -lt $end ] || return 1; sleep 0.2; done
 }}
 use_host_binaries() {{  # $1: the error to print if the host has none
-  rm -rf {TOOLS}
+  remove_tools_directory {TOOLS}
   type -P etcd > /dev/null && type -P etcdctl > /dev/null && mkdir -p -m 0755 {TOOLS} && echo $$ > {NO_TOOLS} && return
   echo "$1" >&2; return 1
 }}
+remove_tools_directory {TOOLS} || return 1
+place=$(choose_tools_directory {TOOLS}) || {{
+  use_host_binaries "$(printf '%s\\n' {quote(NO_PLACE)} "$place" {quote(NO_PLACE_ADVICE)})"; return; }}
+create_tools_directory {TOOLS} "$place" || return 1
 copy_from_running || copy_from_image || copy_from_crashing || {{
   use_host_binaries "etcd and etcdctl are not in a running container, the image "{quote(self.image)}", or the host.$dormant"
   return; }}
@@ -104,8 +116,6 @@ for name in {names} $([ ! -s {TOOLS}/{_OPTIONAL}.part ] || echo {_OPTIONAL}); do
   chmod 0755 {TOOLS}/$name.part && sync {TOOLS}/$name.part && mv -fT {TOOLS}/$name.part {TOOLS}/$name || return 1
 done
 output=$({TOOLS}/etcd --version 2>&1 && ETCDCTL_API=3 {TOOLS}/etcdctl version 2>&1) || {{
-  [[ $output != *'Permission denied'* ]] ||
-    output+=". If the file system is mounted noexec, run: mount -o remount,exec $(stat -c %m {TOOLS})"
   use_host_binaries "The image's etcd and etcdctl do not run on this host: $output"; return; }}
 echo {quote(self.image)} > {TOOLS_IMAGE}.part && sync {TOOLS_IMAGE}.part && mv -fT {TOOLS_IMAGE}.part {TOOLS_IMAGE}"""
 
@@ -121,7 +131,8 @@ class RemoveTools(Change):
         return f"rm -r {TOOLS}"
 
     def test(self) -> str:
-        return f"[ ! -e {TOOLS} ]"
+        return f"[[ ! -e {TOOLS} && ! -L {TOOLS} ]]"
 
     def act(self) -> str:
-        return f'rm -rf --one-file-system {TOOLS} && {{ rmdir "$(dirname {TOOLS})" 2>/dev/null; return 0; }}'
+        return f"""{DIRECTORY_FUNCTIONS}
+remove_tools_directory {TOOLS} && {{ rmdir "$(dirname {TOOLS})" 2>/dev/null; return 0; }}"""

@@ -25,7 +25,10 @@ MANIFEST, PARKED, ASIDE = OPENSHIFT.places
 MASTER_CONFIG = "/etc/origin/master/master-config.yaml"
 """A host with this file and the manifest directory is an OpenShift master that runs etcd as a static pod."""
 TOOLS = "/var/lib/requorum/tools"
-"""Where a recovery extracts an image's etcd and etcdctl, for use while no container is running."""
+"""Where a recovery extracts an image's etcd and etcdctl, for use while no container is running.
+
+If programs cannot run on its file system, it is a link to a directory where they can.
+"""
 TOOLS_IMAGE = f"{TOOLS}/image"
 """Contains the name of the image that the tools were extracted from."""
 NO_TOOLS = f"{TOOLS}/none"

@@ -34,12 +34,12 @@ def test_tools_are_extracted_through_docker(host: Rooted) -> None:
     assert host.there(TOOLS) == [False]
 
 
-def test_noexec_file_system_is_reported(host: Rooted) -> None:
+def test_programs_that_do_not_run_are_reported(host: Rooted) -> None:
     program = "#!/bin/bash\necho Permission denied; exit 126\n"
     stand_in(host.root / "bin", "docker", f"""[ "$1" != cp ] || printf '%s' '{program}' > "$4\"""")
     result = host.run(extract_script(), seconds=20)
     assert result.exit == 1
-    assert "Permission denied. If the file system is mounted noexec, run: mount -o remount,exec /" in result.stderr
+    assert "do not run on this host: Permission denied" in result.stderr
 
 
 def extract_script(image: str = "IMAGE") -> str:
@@ -85,8 +85,8 @@ def test_tools_are_copied_from_a_crash_looping_cri_o_container(host: Rooted, doc
     host.put(MANIFEST, "pod")
     for name_ in ("etcd", "etcdctl"):
         stand_in(host.root / "image", name_, "echo of the image")
-    beside = f'beside_etcd() {{ [ -e {host.root}/met ] && echo "{host.root}/image/$1"; }}\nmkdir -p -m 0755'
+    beside = f'beside_etcd() {{ [ -e {host.root}/met ] && echo "{host.root}/image/$1"; }}\nlocal dormant='
     stand_in(host.root / "bin", "sleep", f"touch {host.root}/met; exec /bin/sleep 0.01")
-    script = extract_script().replace("mkdir -p -m 0755", beside, 1)
+    script = extract_script().replace("local dormant=", beside, 1)
     result = host.run(script, seconds=20)
     assert (result.exit, host.there(f"{TOOLS}/etcd", f"{TOOLS}/etcdctl")) == (0, [True, True]), result.stderr
