@@ -123,7 +123,8 @@ def provide_tools(executor: Executor, host: Host, cluster: Cluster) -> None:
 def verify_version(host: Host, cluster: Cluster) -> None:
     """Read the version of the extracted etcd, and require that it suits the cluster."""
     facts, joins = host.etcd.read_facts("versions"), host.name in cluster.run.hosts(Role.INCOMING)
-    require(check_image_version(facts, cluster.survivor.surveyed, joins=joins))
+    restores = host.name in cluster.run.hosts(Role.RESTORED)
+    require(check_image_version(facts, cluster.survivor.surveyed, joins=joins, restores=restores))
     note(host_binary_note(facts) or f"The image {facts.image} contains etcd {facts.machine.etcd_version}.")
 
 

@@ -83,7 +83,7 @@ def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster. If the snapshot was saved during the last join, this step only verifies it."""
     with action("save a snapshot and have it fetched") as executor:
         save_snapshot(executor, host.etcd, cluster, "after")
-    with postcondition("etcd's own tool can read the snapshot"):
+    with postcondition("the snapshot is readable"):
         record_snapshot(host.etcd, cluster, "after", cluster.snapshot_revision(host.etcd, "after"))
 
 

@@ -22,6 +22,8 @@ STATUS = "snapshot-status.txt"
 """The output of `snapshot status` in a backup. Its first line is the `stamp` that the database had then."""
 KEYS_HASH = "keys-hash.txt"
 """The output of `endpoint hashkv` from the member whose database was copied, after the `stamp` of the copy."""
+NO_READER = 127
+"""The exit code of `snapshot_status` if the host has no program for it."""
 _DATABASE = "member/snap/db"
 _HASH_RATE = 200_000_000
 """The bytes per second that etcd hashes at least, unless its host is overloaded."""

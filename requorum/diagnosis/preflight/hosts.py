@@ -89,7 +89,7 @@ def check_host(
         problems += check_data_directory(facts)
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
-        problems += [*_check_member_name(facts), *check_etcdutl(facts)]
+        problems += _check_member_name(facts)
     problems += [*_check_access(facts), *check_programs(facts, fetches=fetches)]
     return problems if restores else problems + check_backup_space(facts, may_have_tail=assumed)
 
@@ -395,7 +395,7 @@ def host_binary_note(read: HostFacts) -> str:
     )
 
 
-def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) -> list[Problem]:
+def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool, restores: bool = False) -> list[Problem]:
     """Return why a recovery must not continue with an etcd version that the survey could not determine.
 
     The plan depends on the survivor's version (v2 backup, learners), so it must be made again once that is known.
@@ -404,9 +404,10 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
         read: The host's facts, with the version of the binary extracted from its image.
         survivor: The survivor's facts as surveyed.
         joins: Whether this host will join the survivor.
+        restores: Whether a snapshot will be restored on this host.
     """
     problems, version = check_binaries(read), read.machine.etcd_version
-    if not problems and read.name == survivor.name:
+    if not problems and restores:
         problems = check_etcdutl(read)
     if not problems and read.name == survivor.name and version != survivor.machine.etcd_version:
         summary = (

@@ -116,13 +116,13 @@ def restore_tool_version(facts: HostFacts) -> str:
 
 
 def check_etcdutl(facts: HostFacts) -> list[Problem]:
-    """Return a problem if this etcd version reads snapshots only with etcdutl, and the host has no suitable one."""
+    """Return a problem if this etcd version restores snapshots only with etcdutl, and the host has no suitable one."""
     machine = facts.machine
     if not capabilities(machine.etcd_version).needs_etcdutl or restore_tool_version(facts):
         return []
     found = facts.advisor.program_advice(facts).absence
     if machine.etcdutl_version:
         found = f"has the older version {machine.etcdutl_version}"
-    summary = f"etcdutl {found}. etcd {machine.etcd_version} needs its etcdutl to verify or restore a snapshot."
+    summary = f"etcdutl {found}. etcd {machine.etcd_version} needs its etcdutl to restore a snapshot."
     remedy = f"Install the etcdutl of etcd {machine.etcd_version} on the host, for example as /usr/local/bin/etcdutl."
     return [Problem("etcdutl-missing", facts.name, summary, remedy)]

@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import rerun_with
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
-from requorum.engine.survey.member_data import fetched_store
+from requorum.engine.survey.member_data import verify_database
 from requorum.etcd.storage.errors import DataError
 from requorum.parsing.backup_names import SUMS
 from requorum.problems import Evidence, Problem
@@ -76,15 +76,14 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
     if _reports_damage(failure):
         raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
     try:
-        with fetched_store(cluster.run.remotes[etcd.name], str(database)) as store:
-            store.verify(with_index=True)[0].check_freelist()
-            count, revision = store.key_count, store.db.revision
+        verified = verify_database(cluster.run.remotes[etcd.name], str(database))
     except DataError as error:
         raise UnexpectedOutputError(
             etcd.name, expected=f"an intact {database}", found=f"{failure}\n{error}", advice=advice
         ) from None
     reason = failure.strip().partition("\n")[0]
-    return revision, f"`snapshot status` failed on {database} ({reason}). Requorum read its {count} keys instead."
+    remark = f"`snapshot status` failed on {database} ({reason}). Requorum read its {verified.key_count} keys instead."
+    return verified.revision, remark
 
 
 def _reports_damage(failure: str) -> bool:

@@ -297,3 +297,16 @@ def fetched_store(remote: Remote, database: str) -> Iterator[SnapshotStore]:
     """Fetch a database that etcd is not writing to, and yield its store. Raises DataError and RemoteError."""
     with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
         yield SnapshotStore(FileImage(file))
+
+
+@dataclass(frozen=True)
+class VerifiedDatabase:
+    revision: int
+    key_count: int
+
+
+def verify_database(remote: Remote, database: str) -> VerifiedDatabase:
+    """Fetch a snapshot or a copied database, and check every page and record. Raises DataError and RemoteError."""
+    with fetched_store(remote, database) as store:
+        store.verify(with_index=True)[0].check_freelist()
+        return VerifiedDatabase(store.db.revision, store.key_count)

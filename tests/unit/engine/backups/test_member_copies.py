@@ -8,10 +8,12 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.engine.backups.member_copies import verified_revision
+from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.etcd.storage.backend import read_image
 from requorum.remote import UnexpectedOutputError
+from tests.unit.builders import facts, machine
 from tests.unit.facts.samples import Sample
-from tests.unit.local_shell import LocalShell
+from tests.unit.local_shell import LocalShell, stand_in
 
 CHECK = "Error: snapshot file integrity check failed. 2 errors found.\npage 4: unreachable unfreed\n"
 
@@ -49,3 +51,18 @@ def test_a_damaged_copy_is_refused(tmp_path: Path, size: int | None, failure: st
     with pytest.raises(UnexpectedOutputError) as refused:
         verify(tmp_path, Sample("3.4.23").snapshot()[:size], failure)
     assert f"mv -T {tmp_path}/copy {tmp_path}/copy.rejected" in refused.value.advice
+
+
+@pytest.mark.parametrize("is_assumed", [False, True], ids=["known to the survey", "found after the extraction"])
+def test_without_etcdutl_requorum_reads_the_snapshot(tmp_path: Path, is_assumed: bool) -> None:
+    host = facts(0, machine=machine(0, etcd_version="3.6.4", tools_assumed=is_assumed))
+    shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", "echo etcdctl version: 3.6.4"), alone=True)
+    member = EtcdMember(SimpleNamespace(remotes={host.name: shell}, survey={host.name: host}), host.name, host)
+    content = Sample("3.4.23").snapshot()
+    snapshot = tmp_path / "snapshot.db"
+    snapshot.write_bytes(content)
+    assert member.snapshot_revision(str(snapshot)) == read_image(content).revision
+
+    snapshot.write_bytes(content[:8192].ljust(len(content), b"\0"))
+    with pytest.raises(UnexpectedOutputError, match="invalid database"):
+        member.snapshot_revision(str(snapshot))

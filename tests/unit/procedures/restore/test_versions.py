@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from requorum.diagnosis.preflight.hosts import check_host
+from requorum.diagnosis.preflight.hosts import check_host, check_image_version
 from requorum.etcd.snapshot import Snapshot
 from requorum.procedures.restore.preflight import check_versions
 from tests.unit.builders import facts, machine
@@ -30,9 +30,9 @@ def test_versions(wrote: str, etcd: str, etcdutl: str, codes: list[str]) -> None
     assert [problem.code for problem in check_versions(snapshot, [host])] == codes
 
 
-def test_the_survivor_of_an_ordinary_recovery_needs_etcdutl_too() -> None:
-    """It verifies the final snapshot."""
+def test_only_a_restore_needs_etcdutl() -> None:
     host = facts(0, machine=machine(0, etcd_version="3.6.4", etcdctl_version="3.6.4"))
-    for survivor in (host.name, "another"):
-        codes = [problem.code for problem in check_host(host, PurePosixPath("/backup"), survivor=survivor)]
-        assert ("etcdutl-missing" in codes) == (survivor == host.name)
+    assert check_host(host, PurePosixPath("/backup"), survivor=host.name) == []
+    assert check_image_version(host, host, joins=False) == []
+    [problem] = check_image_version(host, host, joins=False, restores=True)
+    assert problem.code == "etcdutl-missing"
