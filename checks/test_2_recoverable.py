@@ -17,20 +17,25 @@ from requorum.api import (
     note_each,
     precondition,
     require,
+    requirement_notes,
     skip,
     step,
+    try_requirements,
     unknown_version_notes,
 )
 
 
 @step(20, "The host could be recovered", on=Role.REACHED, when=ALWAYS, parallel=True)
 def test_could_be_changed(host: Host, cluster: Cluster) -> None:
-    """A recovery needs root, etcdctl, settings that it can edit, and room for twice the data."""
+    """A recovery needs root, etcdctl, settings that it can edit, a sandbox, and room for twice the data."""
     with precondition("the host can be changed safely"):
         problems = check_host(host.facts, cluster.backup.directory, fetches=bool(cluster.run.inventory.backup.fetch))
         problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)
         upgrades = host.facts.advisor.image_problems(host.facts)  # An upgrade that is being prepared is no fault.
         require(problem for problem in problems if problem not in upgrades)
+    with precondition("files can be written, and etcd's programs run in a sandbox"):
+        require(try_requirements(cluster, host.facts))
+    note_each(requirement_notes(host.facts))
     note_each([f"{problem.summary} {problem.remedy}" for problem in upgrades])
     note_each(unknown_version_notes(host.facts))
     if host.facts.version_unconfirmed:

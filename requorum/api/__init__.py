@@ -91,6 +91,7 @@ from requorum.engine.joins.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
+from requorum.engine.requirements.trials import requirement_notes, try_requirements
 from requorum.engine.roles import Role, Roles, role
 from requorum.engine.survey.coverage import describe_left_out
 from requorum.facts.host import HostFacts, MissingFactError

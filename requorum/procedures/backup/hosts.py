@@ -16,6 +16,7 @@ from requorum.engine.survey.discovery import Hints
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
 
@@ -46,7 +47,6 @@ def survey_hosts(
     return [one for one in found if isinstance(one, HostFacts)], [one for one in found if isinstance(one, RemoteError)]
 
 
-PREFIX = "requorum-backup."
 _READY = "ready "
 
 
@@ -55,11 +55,11 @@ def holder_script(parent: PurePosixPath) -> str:
     return f"""parent={quote(str(parent))} created=()
 at=$parent; until [ -e "$at" ]; do created+=("$at"); at=$(dirname "$at"); done
 output=$(umask 022; mkdir -p "$parent" 2>&1) || {{ echo "$output"; exit; }}
-for old in "$parent"/{PREFIX}??????; do  # a new directory may not be locked yet
+for old in "$parent"/{WORKSPACE_PREFIX}??????; do  # a new directory may not be locked yet
   [ -d "$old" ] && [ ! -L "$old" ] && [ -n "$(find "$old" -maxdepth 0 -mmin +1)" ] &&
     flock -n "$old/in-use" true && rm -rf --one-file-system -- "$old"
 done
-own=$(mktemp -d "$parent/{PREFIX}XXXXXX" 2>&1) || {{ echo "$own"; exit; }}
+own=$(mktemp -d "$parent/{WORKSPACE_PREFIX}XXXXXX" 2>&1) || {{ echo "$own"; exit; }}
 remove() {{
   exec 8>&-
   rm -rf --one-file-system -- "$own"

@@ -23,8 +23,9 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts
 from requorum.inventory import Backup as BackupSettings
 from requorum.operations import backup as operations
+from requorum.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.procedures.backup import hosts as backup_hosts
-from requorum.procedures.backup.hosts import PREFIX, holder_script
+from requorum.procedures.backup.hosts import holder_script
 from requorum.procedures.backup.verification import check_can_spare_member, check_room
 from requorum.remote import UnreachableError
 from requorum.remote.lock import HostLock
@@ -281,7 +282,7 @@ def test_a_failed_encryption_is_an_error() -> None:
 def test_only_abandoned_workspaces_are_swept(tmp_path: Path) -> None:
     remote, script = FakeRemote("host", tmp_path, damages=False), holder_script(PurePosixPath(tmp_path))
     in_use = Path(remote.hold(script).removeprefix("ready "))
-    abandoned, other = tmp_path / f"{PREFIX}abcdef", tmp_path / "nightly"
+    abandoned, other = tmp_path / f"{WORKSPACE_PREFIX}abcdef", tmp_path / "nightly"
     for path in (abandoned, other, in_use):
         path.mkdir(exist_ok=True)
         os.utime(path, (0, 0))
