@@ -131,7 +131,7 @@ def decide_bump(
 
 
 def _describe_old_tools(version: str) -> str:
-    return f"A bump needs the tools of etcd 3.4.27, 3.5.10 or later; found {version or 'an unknown version'}."
+    return f"A bump needs the tools of etcd 3.4.27, 3.5.10 or later; found {version or 'none, or an unknown version'}."
 
 
 def _refusal(host: str, explanation: str, first_choice: str) -> Problem:

@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.engine.requirements import trials
+from requorum.facts.deployment.runtime import TOOLS
 from requorum.facts.host import HostFacts
 from tests.unit.builders import facts, machine
 from tests.unit.local_shell import LocalShell, stand_in
@@ -53,6 +54,19 @@ def test_an_image_needs_a_place_unless_the_host_has_its_version(tmp_path: Path) 
     assert failures(tmp_path, CONTAINER_HOST, "") == {}
     assert failures(tmp_path, CONTAINER_HOST, "cp etcdctl etcd")["tools"] == "tools-cannot-run"
     assert "tools" not in failures(tmp_path, CONTAINER_HOST, "cp etcdctl etcd; allow /opt")
+
+
+def test_the_sandbox_runs_programs_from_a_directory_that_its_user_cannot_enter(tmp_path: Path) -> None:
+    extracted = f"""allow /root; chmod 700 /root; cp etcd etcdctl /root; echo > /root/image
+mkdir /var/lib/requorum; ln -s /root {TOOLS}; install -d -o 1234 /var/lib/etcd
+leftovers() {{ ls /srv; }}; export etcd_image=IMAGE"""
+    assert failures(tmp_path, facts(0), extracted) == {}
+
+
+def test_the_sandbox_runs_a_containers_etcd_despite_a_noexec_backup_directory(tmp_path: Path) -> None:
+    assert (
+        failures(tmp_path, facts(0), "install -d -o 1234 /var/lib/etcd; export etcd_path=/proc/$$/root$PWD/etcd") == {}
+    )
 
 
 def test_the_engine_must_respond(tmp_path: Path) -> None:
