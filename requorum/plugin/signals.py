@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
+import sys
+import termios
 from contextlib import suppress
 from types import FrameType
 from typing import NoReturn
@@ -12,7 +15,8 @@ NUMBERS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 STOP_SIGNALS = "Ctrl-C, SIGTERM or SIGHUP"
 """The signals, for messages."""
 
-_DESCRIPTORS = "/proc/self/fd"
+_DESCRIPTORS = range(1024)
+"""Not every system can list the open descriptors. The terminal's are opened early, so their numbers are low."""
 
 
 def install_handlers() -> None:
@@ -45,7 +49,24 @@ def detach_from_terminals() -> None:
     All descriptors are checked because pytest keeps a copy of its own for when it stops capturing.
     """
     null = os.open(os.devnull, os.O_RDWR)
-    for name in os.listdir(_DESCRIPTORS):
-        with suppress(OSError):  # the descriptor of the listing itself is closed by now
-            if os.readlink(f"{_DESCRIPTORS}/{name}").startswith(("/dev/pts/", "/dev/tty")):
-                os.dup2(null, int(name))
+    for descriptor in _DESCRIPTORS:
+        if _is_terminal(descriptor) or _is_revoked(descriptor):
+            os.dup2(null, descriptor)
+
+
+def _is_revoked(descriptor: int) -> bool:
+    """Return whether a descriptor is open but has lost its file, as macOS and the BSDs leave that of a closed terminal."""
+    if sys.platform != "linux":
+        with suppress(OSError):
+            os.get_inheritable(descriptor)  # raises unless it is open
+            return not os.path.exists(descriptor)
+    return False
+
+
+def _is_terminal(descriptor: int) -> bool:
+    """Return whether a descriptor belongs to a terminal. Unlike `isatty`, this includes one that has hung up."""
+    try:
+        termios.tcgetattr(descriptor)
+    except termios.error as error:
+        return error.args[0] in (errno.EIO, errno.ENXIO)
+    return True

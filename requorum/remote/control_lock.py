@@ -9,12 +9,15 @@ from __future__ import annotations
 import fcntl
 import os
 import socket
+import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
 from requorum.remote.errors import AdvisedError
+
+_PROC = Path("/proc")
 
 
 class LockedError(AdvisedError):
@@ -59,7 +62,7 @@ class Lock:
                     "Wait until it has ended, or stop it there.\n"
                     f"If {machine} is down, choose another directory with {self.option}.",
                 )
-            if pid.isdigit() and start_time(int(pid)) == started:
+            if pid.isdigit() and started and start_time(int(pid)) == started:
                 raise LockedError(
                     f"Another run is in progress: {holder}, process {pid} on this machine.",
                     f"Wait until it has ended, or stop it with Ctrl-C. If you cannot reach its terminal, run:\nkill {pid}",
@@ -94,9 +97,22 @@ def try_lock(file: IO[str] | IO[bytes], kind: int) -> bool:
 
 
 def start_time(pid: int) -> str:
-    """Return when a process started, in clock ticks since boot; empty if it is gone or a zombie."""
+    """Return when a process started, as one word; empty if it is gone or a zombie, or if that cannot be found out."""
+    if not (_PROC / "self/stat").exists():
+        return _start_time_from_ps(pid)
     try:
-        fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
+        fields = (_PROC / f"{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
     except OSError:
         return ""
     return "" if fields[0] == "Z" else fields[19]
+
+
+def _start_time_from_ps(pid: int) -> str:
+    command = ["ps", "-o", "stat=", "-o", "lstart=", "-p", str(pid)]
+    environment = {**os.environ, "LC_ALL": "C", "TZ": "UTC0"}
+    try:
+        result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=10, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    state, _, started = result.stdout.strip().partition(" ")
+    return "" if state.startswith("Z") else "-".join(started.split())

@@ -15,7 +15,7 @@ from requorum.changes.service import StartEtcd, StopEtcd
 from requorum.plugin.controller import LOCK_SECONDS
 from requorum.remote import script as wire
 from requorum.remote.client import GRACE_SECONDS
-from requorum.remote.control_lock import Lock, LockedError
+from requorum.remote.control_lock import Lock, LockedError, start_time
 
 OWNER = """
 import sys
@@ -142,3 +142,13 @@ def test_an_unwritable_lock_is_reported(path: Path) -> None:
     path.mkdir(parents=True)
     with pytest.raises(LockedError, match=r"prod\.lock cannot be written: Is a directory"):
         Lock(path).take("ada@desk", seconds=1)
+
+
+def test_without_proc_a_running_process_differs_from_one_that_has_ended(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("requorum.remote.control_lock._PROC", tmp_path)
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        [started] = start_time(process.pid).split()
+        assert start_time(process.pid) == started
+    assert start_time(process.pid) == ""
