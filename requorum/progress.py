@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import itertools
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 BYTES = "bytes"
+WARNING_LABEL = "WARNING:"
 REPORT_SECONDS = 0.2
 """The shortest interval between two reports of one task."""
 SLOWEST_RATE = 4_000_000
@@ -49,6 +51,9 @@ Listener = Callable[[Update], None]
 
 _listeners: list[Listener] = []
 _numbers = itertools.count()
+_warning_writers: list[Callable[[str], object]] = []
+_warnings: set[str] = set()
+_warning_lock = threading.Lock()
 
 
 @contextmanager
@@ -59,6 +64,25 @@ def listening(listener: Listener) -> Iterator[None]:
         yield
     finally:
         _listeners.remove(listener)
+
+
+@contextmanager
+def showing_warnings(write: Callable[[str], object]) -> Iterator[None]:
+    """Print warnings with `write` instead of on standard error, so that they do not collide with progress bars."""
+    _warning_writers.append(write)
+    try:
+        yield
+    finally:
+        _warning_writers.remove(write)
+
+
+def warn(text: str) -> None:
+    """Print a warning about work that is about to begin, unless this process has already printed it."""
+    with _warning_lock, suppress(OSError):  # the terminal may be gone, and the work must go on
+        if text not in _warnings:
+            _warnings.add(text)
+            write = _warning_writers[-1] if _warning_writers else sys.stderr.write
+            write(f"{WARNING_LABEL} {text}\n")
 
 
 class Task:

@@ -153,7 +153,7 @@ class ProgressDisplay:
                 self.refresh()
 
         thread = threading.Thread(target=keep_refreshing, name="requorum-progress", daemon=True)
-        with progress.listening(self.receive):
+        with progress.listening(self.receive), progress.showing_warnings(self.write):
             thread.start()
             try:
                 yield

@@ -29,6 +29,8 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
     if not isinstance(facts, UnreachableHost):
         return []
     failure = "The login fails" if facts.alive else "The host is unreachable over SSH"
+    if facts.accepts_login:
+        failure = "Requorum cannot run commands on the host"
     failure = "This machine cannot be inspected" if facts.is_local else failure
     summary = f"{failure}: {facts.reason.rstrip('.')}."
     if not lost:

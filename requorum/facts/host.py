@@ -60,6 +60,8 @@ class UnreachableHost:
     """It was a jump host that responded, so nothing is known about the host itself."""
     is_local: bool = False
     """Requorum runs on this host, so SSH is not the cause."""
+    accepts_login: bool = False
+    """The login works, and only a setting of sshd or of the account keeps commands from running."""
 
     @property
     def responder(self) -> str:

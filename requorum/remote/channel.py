@@ -31,6 +31,10 @@ class SessionRefusedError(AdvisedError):
     """The host refused to start the command."""
 
 
+class SessionLimitError(Exception):
+    """The host refused another session. The text is empty, or says why a further login failed."""
+
+
 class Sink(Protocol):
     """The destination of an output stream."""
 
@@ -72,7 +76,7 @@ class Connection(Protocol):
         """Whether the connection is still open, as far as this side knows."""
 
     def open_session(self, seconds: float) -> Session:
-        """Open a session. If this raises SessionLostError or SessionRefusedError, nothing was run."""
+        """Open a session. If this raises SessionLostError or SessionLimitError, nothing was run."""
 
     def close(self) -> None:
         """Close all sessions. It is safe to call twice."""

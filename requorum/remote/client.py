@@ -7,13 +7,15 @@ import re
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
 
+from requorum import progress
 from requorum.remote import lock as hostlock
-from requorum.remote import openssh
+from requorum.remote import openssh, sudo_log
 from requorum.remote import script as wire
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import (
@@ -23,6 +25,7 @@ from requorum.remote.channel import (
     Digest,
     Marked,
     Session,
+    SessionLimitError,
     SessionLostError,
     SessionRefusedError,
     Sink,
@@ -32,25 +35,32 @@ from requorum.remote.connection import SshConnection, connect
 from requorum.remote.credentials import BECOME_PASSWORD_VARIABLE
 from requorum.remote.dialler import TIMEOUT_SECONDS, Dialler
 from requorum.remote.endpoint import Host, resolve
-from requorum.remote.errors import ConnectionLostError, DeadlineError, RemoteError, SudoRefusedError, UnreachableError
+from requorum.remote.errors import (
+    ConnectionLostError,
+    DeadlineError,
+    LoginShellError,
+    NoSessionError,
+    RemoteError,
+    SudoRefusedError,
+    UnreachableError,
+)
 from requorum.remote.etcd_login import VARIABLE, EtcdLogin
 from requorum.remote.local_connection import LocalConnection
-from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
+from requorum.remote.recording import harmless, is_harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
+from requorum.remote.session_pool import COMMANDS, SessionPool
 from requorum.remote.sudo import Sudo, uses_sudo
 from requorum.remote.temp_dir import is_temporary
 from requorum.remote.watch import Reports, is_watched
 
 OUTPUT_BYTES = 64 * 1024 * 1024  # the cap on each stream
 SHOWN_BYTES = 1024 * 1024  # the cap on each stream as passed to `on_command`
-# Concurrent sessions per connection. sshd's default MaxSessions is 10, but it may still count sessions that were just
-# closed: 8 already causes "open failed".
-SESSIONS = 5
 BULK_BYTES = 32 * 1024 * 1024  # from this size on, OpenSSH's speed is worth a second login
 GRACE_SECONDS = 10  # for the round trip, added to the deadline that the host enforces
 # These must not match a command that sudo itself cannot find: `sudo: flock: command not found`.
 _NO_SUDO = re.compile(r"\bsudo: (command )?not found")  # the wording of bash and of dash
 _SUDO_REFUSED = re.compile(r"^(?!.*command not found).*(sudo|sorry|password)", re.IGNORECASE)
+_OTHER_SHELL = re.compile(r"^requorum-shell=\S*/(fish|t?csh|bsd-csh)$", re.MULTILINE)
 _PASSWORD_NEEDED = re.compile(r"(password|authentication) is required")  # the wording of sudo and of sudo-rs
 
 
@@ -67,6 +77,8 @@ class _Call:
     size: int = 0
     """How many bytes it is expected to send or receive."""
     mark: str = field(default_factory=wire.new_mark)
+    has_private_output: bool = True
+    route: sudo_log.Route | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +95,7 @@ def _capped(text: str) -> str:
 
 
 class Remote:
-    """One host. It is thread-safe and keeps at most one connection, which is opened on first use."""
+    """One host. It is thread-safe and connects on first use. One connection is enough unless sshd limits its sessions."""
 
     def __init__(
         self,
@@ -110,10 +122,11 @@ class Remote:
         self._dialler = dialler
         self._on_command = on_command
         self._lock = threading.Lock()
-        self._sessions = threading.BoundedSemaphore(SESSIONS)
-        self._connection: Connection | None = None
+        self._sessions = threading.BoundedSemaphore(COMMANDS)
+        self._pool: SessionPool | None = None
+        self._sudo_log: sudo_log.SudoLog | None = None
         self._owner = owner
-        self._holder: Session | None = None  # paramiko closes a channel that nothing refers to
+        self._holder: Session | None = None
         self._reclaim_script: Callable[[], str] | None = None
         self._was_disconnected = False
         self._has_openssh_failed = False
@@ -140,24 +153,54 @@ class Remote:
     def close(self) -> None:
         """Close the connection, which also releases the host lock. The next command opens a new connection."""
         with self._lock:
-            connection, self._connection = self._connection, None
-            self._holder = self._reclaim_script = None
-        if connection is not None:
-            connection.close()
+            pool = self._pool
+            self._pool = self._holder = self._reclaim_script = None
+        if pool is not None:
+            pool.close()
 
     def hold(self, script: str) -> str:
         """Start a script that runs as long as this connection is open, and return its first line of output.
 
         Raises the errors of `connect`, or RemoteError if the script prints no line.
         """
-        return self._hold(script, self._fresh_session)
+        pool = self._connected()
+        try:
+            session = self._open_session(pool, is_held=True)
+        except SessionLostError:  # the connection may have died during the wait for the operator's confirmation
+            self._drop(pool)
+            pool = self._connected()
+            session = self._open_held_session(pool)
+        return self._hold(script, pool, session)
 
-    def _hold(self, script: str, session: Callable[[], Session]) -> str:
+    def _open_session(self, pool: SessionPool, *, is_held: bool = False) -> Session:
+        try:
+            return pool.open_session(self._connect_seconds, is_held=is_held)
+        except SessionLimitError as error:
+            raise no_session_error(self.name, str(error)) from None
+
+    def _open_held_session(self, pool: SessionPool) -> Session:
+        try:
+            return self._open_session(pool, is_held=True)
+        except SessionLostError as error:
+            raise not_started(self.name, str(error), "Repeat the command.") from None
+
+    def _hold(self, script: str, pool: SessionPool, session: Session) -> str:
+        """Start the script in this session, which replaces that of the previous holder."""
+        try:
+            line = self._read_first_line(script, session)
+        except BaseException:
+            pool.release(session)
+            raise
+        previous, self._holder = self._holder, session
+        if previous is not None:
+            pool.release(previous)
+        return line
+
+    def _read_first_line(self, script: str, channel: Session) -> str:
         began, mark = time.monotonic(), wire.new_mark()
         stdout, stderr = CappedBuffer(NOISE_BYTES), CappedBuffer(NOISE_BYTES)
         out, err = Marked(mark, stdout), Marked(mark, stderr)
         try:
-            channel = session()
             with Sudo(self.host) as sudo:
                 command = wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask)
                 dialog = sudo.dialog(mark, out, err)
@@ -176,9 +219,6 @@ class Remote:
             check = f"Check that root can create and write to {wire.LOCK}, then repeat the command."
             advice = check if found else "Repeat the command."
             raise RemoteError(self.name, expected="to take the host lock", found=found or "no reply", advice=advice)
-        previous, self._holder = self._holder, channel
-        if previous is not None:
-            previous.close()
         return line
 
     def keep_lock(self, claim: Callable[[], str]) -> None:
@@ -188,24 +228,15 @@ class Remote:
         """
         self._reclaim_script = claim
 
-    def _reclaim_lock(self, connection: Connection, claim: str) -> None:
+    def _reclaim_lock(self, pool: SessionPool, claim: str) -> None:
         """Take the host lock again after its holder ended with the previous connection. Raises RemoteError."""
-        reply = self._hold(claim, lambda: connection.open_session(self._connect_seconds))
+        reply = self._hold(claim, pool, self._open_held_session(pool))
         status, _, rest = reply.partition(" ")
         if status == hostlock.BUSY:
             raise busy_error(self.name)
         if status != hostlock.TAKEN:
             lock = hostlock.parse(rest)
             raise lock_lost_error(self.name, lock.run and lock.description)
-
-    def _fresh_session(self) -> Session:
-        """Open a session, reconnecting if the connection died while waiting for the operator's confirmation."""
-        connection = self._connected()
-        try:
-            return connection.open_session(self._connect_seconds)
-        except SessionLostError:
-            self._drop(connection)
-            return self._connected().open_session(self._connect_seconds)
 
     def run(
         self,
@@ -234,7 +265,8 @@ class Remote:
         """
         recorded = harmless(script) if clients_data else script
         size = os.fstat(file.fileno()).st_size if file else 0
-        call = _Call(recorded, script, seconds, stdin, change, file, size)
+        is_private = clients_data or not is_harmless(script)
+        call = _Call(recorded, script, seconds, stdin, change, file, size, has_private_output=is_private)
         stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
 
         def shown() -> tuple[str, str]:
@@ -381,29 +413,50 @@ class Remote:
             return LocalConnection(self.host)
         return self._dialler.open() if self._dialler else connect(resolve(self.host), self._connect_seconds)
 
-    def _connected(self) -> Connection:
+    def _connected(self) -> SessionPool:
         with self._lock:
-            if self._connection is not None and not self._connection.is_alive:
-                self._connection.close()
-                self._connection, self._was_disconnected = None, True
-            if self._connection is None:
-                connection = self._open()
+            if self._pool is not None and not self._pool.is_alive:
+                self._pool.close()
+                self._pool, self._was_disconnected = None, True
+            if self._pool is None:
+                pool = SessionPool(self._open)
                 if self._reclaim_script is not None and self._was_disconnected:
                     try:
-                        self._reclaim_lock(connection, self._reclaim_script())
+                        self._reclaim_lock(pool, self._reclaim_script())
                     except BaseException:
-                        connection.close()
+                        pool.close()
                         raise
-                self._connection = connection
-            return self._connection
+                self._pool = pool
+            return self._pool
 
-    def _drop(self, connection: Connection) -> None:
+    def _drop(self, pool: SessionPool) -> None:
         with self._lock:
-            if self._connection is connection:
-                self._connection, self._was_disconnected = None, True
-        connection.close()
+            if self._pool is pool:
+                self._pool, self._was_disconnected = None, True
+        pool.close()
+
+    def _read_sudo_log(self) -> sudo_log.SudoLog:
+        """Return what sudo can record. The first call asks the host, and warns if data cannot be kept out of the log."""
+        if self._sudo_log is None:
+            call = _Call("#: find out what sudo records", sudo_log.PROBE, 30, b"\n", route=sudo_log.Route())
+            stdout = CappedBuffer(NOISE_BYTES)
+            self._execute_with_retry(call, lambda: (stdout.emptied(), CappedBuffer(0)))
+            log = sudo_log.parse(as_text(stdout.data))
+            if warning := log.warning(self.name):
+                progress.warn(warning)
+            self._sudo_log = log
+        return self._sudo_log
 
     def _execute(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit:
+        """Run the call, and keep its data out of sudo's I/O log."""
+        if uses_sudo(self.host):
+            _, stdin = self.etcd_login.attach(call.script, call.stdin)
+            log = self._read_sudo_log()
+            route = log.route(has_input=bool(stdin or call.file), has_private_output=call.has_private_output)
+            call = replace(call, route=route)
+        return self._execute_with_retry(call, sinks)
+
+    def _execute_with_retry(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit:
         """Run the call. Retry once on a new connection if the first attempt cannot have changed anything."""
         if call.size >= BULK_BYTES and not call.change and (ended := self._attempt_with_openssh(call, sinks)):
             return ended
@@ -431,7 +484,7 @@ class Remote:
 
     def _attempt_with_openssh(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit | None:
         """Run a read with the OpenSSH client. Return None if the connection has to do it, and to explain any failure."""
-        sudo, connection = Sudo(self.host), self._connected()
+        sudo, connection = Sudo(self.host), self._connected().first
         if not isinstance(connection, SshConnection):
             return None
         if self._has_openssh_failed or sudo.may_ask or not openssh.is_usable(connection):
@@ -475,6 +528,7 @@ class Remote:
             locked=call.change,
             owner=self._owner,
             streams=call.file is not None,
+            route=call.route,
         )
         wait = call.seconds + wire.KILL_SECONDS + GRACE_SECONDS + (wire.LOCK_SECONDS if call.change else 0)
         return command, stdin, wait
@@ -484,18 +538,20 @@ class Remote:
         out, err = Marked(call.mark, stdout), Marked(call.mark, reports)
         sudo = Sudo(self.host)
         command, stdin, wait = self._wrap(call, sudo)
-        connection = self._connected()
-        with sudo, self._sessions:
+        dialog = sudo.dialog(call.mark, out, err, needs_line=call.route is not None and call.route.input)
+        pool = self._connected()
+        with sudo, self._sessions, ExitStack() as cleanup:
             try:
-                channel = connection.open_session(self._connect_seconds)
-                began, dialog = time.monotonic(), sudo.dialog(call.mark, out, err)
+                channel = self._open_session(pool)
+                cleanup.callback(pool.release, channel)
+                began = time.monotonic()
                 exit_code = execute(
                     channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog, file=call.file
                 )
             except SessionRefusedError as error:
                 raise not_started(self.name, str(error), error.advice) from None
             except SessionLostError:
-                self._drop(connection)
+                self._drop(pool)
                 raise
             finally:
                 reports.close()
@@ -507,13 +563,43 @@ class Remote:
                 other_run = output.partition(hostlock.LOST)[2].strip()
                 # No run has the lock: the host rebooted before this process first connected.
                 if self._reclaim_script is not None and not other_run.startswith(hostlock.RUN_PREFIX):
-                    self._reclaim_lock(connection, self._reclaim_script())
+                    self._reclaim_lock(pool, self._reclaim_script())
                     return self._attempt(call, stdout, stderr)
                 raise lock_lost_error(self.name, other_run)
             if call.change and ended.exit == 1 and ended.seconds >= wire.LOCK_SECONDS:
                 raise busy_error(self.name)
-            raise explain_start_failure(self.host, ended.exit, output, connection.user)
+            self._refuse_other_shell(pool)
+            raise explain_start_failure(self.host, ended.exit, output, pool.first.user)
         return ended
+
+    def _refuse_other_shell(self, pool: SessionPool) -> None:
+        """Raise LoginShellError if the login shell is fish or a C shell, whose own errors quote pages of the command."""
+        if self.host.is_local:
+            return
+        stdout = CappedBuffer(NOISE_BYTES)
+        with suppress(SessionLostError, SessionRefusedError, SessionLimitError):
+            session = pool.open_session(self._connect_seconds)
+            try:
+                command = "echo; echo requorum-shell=$SHELL"
+                execute(session, command, b"", stdout=stdout, stderr=CappedBuffer(0), seconds=GRACE_SECONDS)
+            finally:
+                pool.release(session)
+        if shell := _OTHER_SHELL.search(as_text(stdout.data)):
+            user = pool.first.user
+            raise LoginShellError(
+                self.name,
+                expected="a POSIX login shell, such as bash, dash or zsh",
+                found=f"the login shell of {user} is {shell[1]}, which Requorum does not support",
+                advice=f"Set another `ssh.user` in the inventory, or run this on the host as root:\nusermod -s /bin/bash {user}",
+            )
+
+
+def no_session_error(host: str, login_failure: str) -> NoSessionError:
+    found = "sshd accepts the login, but refuses a session for the command"
+    if login_failure:
+        found += f"; a further login failed: {login_failure}"
+    advice = "Set MaxSessions to 2 or more in the host's sshd_config, reload sshd, and repeat the command."
+    return NoSessionError(host, expected="an SSH session", found=found, advice=advice)
 
 
 def not_started(host: str, found: str, advice: str) -> RemoteError:

@@ -20,7 +20,7 @@ import paramiko
 
 from requorum.inventory.resolve import resolve_within
 from requorum.remote.auth import OnLocked, OutOfAttemptsError, log_in
-from requorum.remote.channel import CHUNK, SessionLostError, SessionRefusedError, Sink, read_blocks
+from requorum.remote.channel import CHUNK, SessionLimitError, SessionLostError, SessionRefusedError, Sink, read_blocks
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import (
     ChangedHostKeyError,
@@ -317,15 +317,15 @@ def connect(
 
 
 def open_session(transport: paramiko.Transport, seconds: float) -> paramiko.Channel:
-    """Open a channel for one command. If this raises SessionLostError or SessionRefusedError, nothing was run."""
+    """Open a channel for one command. If this raises SessionLostError or SessionLimitError, nothing was run."""
     try:
         return transport.open_session(timeout=seconds)
-    except paramiko.ChannelException as error:
-        raise SessionRefusedError(
-            f"the host refuses another session on this connection ({error.text})",
-            "Raise MaxSessions in the host's sshd_config.",
-        ) from None
+    except paramiko.ChannelException:
+        raise SessionLimitError from None
     except (paramiko.SSHException, EOFError, OSError) as error:
+        # paramiko keeps one exception for each connection. Of two threads that are refused at once, one gets only this.
+        if transport.is_active() and str(error) == "Unable to open channel.":
+            raise SessionLimitError from None
         raise SessionLostError(
             f"no new session in {seconds:g} s: {error or type(error).__name__}", sent=False
         ) from None

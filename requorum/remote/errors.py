@@ -47,6 +47,14 @@ class LoginRefusedError(UnreachableError):
     """The host is up, but accepts no key or password, or closes the connection before login. Nothing was run."""
 
 
+class NoSessionError(LoginRefusedError):
+    """The host accepts the login, but gives it no session. Nothing was run."""
+
+
+class LoginShellError(RemoteError):
+    """The user's login shell is not a POSIX shell. Nothing was run."""
+
+
 class UnknownHostKeyError(RemoteError):
     """The host's key is not known, so its identity is unverified. Only the handshake was sent."""
 

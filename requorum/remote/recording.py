@@ -36,6 +36,10 @@ def harmless(command: str) -> str:
     return filtered(command, str)
 
 
+def is_harmless(command: str) -> bool:
+    return isinstance(command, _Declared) and command.output_filter is str
+
+
 def recorded_output(command: str, stdout: str) -> str:
     if isinstance(command, _Declared):
         return redact(command.output_filter(stdout))

@@ -19,6 +19,7 @@ from typing import TypeVar
 from requorum.remote import lock as hostlock
 from requorum.remote import watch
 from requorum.remote.result import Output, as_text
+from requorum.remote.sudo_log import Route
 from requorum.remote.sync import with_sync
 
 Key = TypeVar("Key", bound=str)
@@ -103,11 +104,19 @@ def _sudo(mark: str, ask: bool) -> list[str]:
     return ["sudo", "-S", "-p", f"{mark}-%%-password:", "--"] if ask else ["sudo", "-n", "--"]
 
 
+def _command_line(argv: Sequence[str]) -> str:
+    """Quote a command for a POSIX shell, in which the last word expands to nothing.
+
+    For fish and tcsh that word is a syntax error. fish would otherwise run the script with some backslashes removed.
+    """
+    return shlex.join(argv) + " ${rq_posix+}"
+
+
 def hold(script: str, *, mark: str, sudo: bool, ask: bool = False) -> str:
     """Return the command line for a script that runs until its standard input closes, or for `lock.HOURS` at most."""
     argv = _sudo(mark, ask) if sudo else []
     limited = ["timeout", "-k", str(KILL_SECONDS), f"{hostlock.HOURS}h", "bash", "--norc", "-c"]
-    return shlex.join([*argv, *limited, f"{_prologue(mark)}\n{script}"])
+    return _command_line([*argv, *limited, f"{_prologue(mark)}\n{script}"])
 
 
 def wrap(
@@ -121,6 +130,7 @@ def wrap(
     owner: str = "",
     ask: bool = False,
     streams: bool = False,
+    route: Route | None = None,
 ) -> tuple[str, bytes]:
     """Return the command line that runs `script`, and the data to send to its standard input.
 
@@ -129,9 +139,12 @@ def wrap(
     `owner` has the host lock. A long script is sent through standard input, ahead of `stdin`. With `ask`, sudo may
     print `sudo_prompt` and read a password, so the data must not be sent before the mark. With `streams`, more
     input follows that data. For a script that reports its progress, `seconds` is the longest time without any.
+    A `route` names the streams that must stay out of sudo's I/O log.
     """
     prologue = _prologue(mark)
     script = with_sync(script)
+    if route:
+        prologue = route.enclose(prologue, mark)
     if watch.is_watched(script):
         prologue = f"{prologue}; {watch.STALL_GUARD % _seconds(seconds)}"
         script, seconds = watch.with_watch(script), max(seconds, watch.LONGEST_SECONDS)
@@ -144,7 +157,10 @@ def wrap(
     limited = ["timeout", "-k", str(KILL_SECONDS), _seconds(seconds), "bash", "--norc", "-c"]
 
     def line(body: str) -> str:
-        return shlex.join([*argv, "/bin/sh", "-c", _GUARD % shlex.join([*limited, body, "requorum"])])
+        command = shlex.join([*limited, body, "requorum"])
+        if route:  # the front shell's PID arrives as $0
+            return _command_line([*route.front(ask=ask), *argv, "/bin/sh", "-c", _GUARD % f'{command} "$0"'])
+        return _command_line([*argv, "/bin/sh", "-c", _GUARD % command])
 
     quiet = "" if stdin or streams else "exec </dev/null; "
     short = line(f"{quiet}{prologue}\n{script}")

@@ -58,13 +58,19 @@ class Sudo:
             self._turn.release()
             self._turn = None
 
-    def dialog(self, mark: str, stdout: Marked, stderr: Marked) -> Dialog | None:
-        """Return what answers sudo's prompt in these streams, if it may ask. The dialog raises SudoRefusedError."""
+    def dialog(self, mark: str, stdout: Marked, stderr: Marked, *, needs_line: bool = False) -> Dialog | None:
+        """Return what answers sudo's prompt in these streams, if it may ask. The dialog raises SudoRefusedError.
+
+        With `needs_line`, an empty line takes the place of a password that sudo has not asked for.
+        """
 
         def respond(session: Session) -> bool:
             if stdout.began or stderr.began:
                 self._accepted.setdefault(self._account, True)
                 self._end_turn()
+                if needs_line and not self._has_answered:
+                    self._has_answered = True
+                    session.answer(b"\n")
                 return True
             prompts = stderr.noise.count(wire.sudo_prompt(mark))
             if prompts > 1 or (self._has_answered and any(text in stderr.noise for text in _WRONG_PASSWORD)):

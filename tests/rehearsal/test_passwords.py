@@ -1,4 +1,4 @@
-"""Password login and sudo passwords, with the real sshd, PAM and sudo."""
+"""Password login and sudo passwords, with the real sshd, PAM and sudo, on hardened hosts."""
 
 from __future__ import annotations
 
@@ -28,6 +28,24 @@ def require_passwords(lab: Lab) -> None:
         lab.run(host, "systemctl restart ssh")
 
 
+def harden(lab: Lab) -> None:
+    """Allow one session for each connection, and let sudo record all input and output."""
+    for host in lab.hosts:
+        put(lab, host.short, "/etc/ssh/sshd_config.d/00-sessions.conf", "MaxSessions 1\n")
+        put(lab, host.short, "/etc/sudoers.d/log", "Defaults log_input, log_output, !use_pty\n", mode="0440")
+        lab.run(host, "systemctl restart ssh")
+
+
+def assert_no_data_in_sudo_log(lab: Lab) -> None:
+    """Databases, WALs and archives all contain NUL bytes."""
+    read = "find /var/log/sudo-io -name %s -exec zcat -f {} + | base64"
+    for host in lab.hosts:
+        for stream in ("stdin", "stdout", "stderr"):
+            logged = base64.b64decode(lab.run(host, read % stream).stdout)
+            assert logged
+            assert [part for part in (b"\0", b"PRIVATE KEY-", b"Kq7 ") if part in logged] == []
+
+
 def failures(lab: Lab, service: str) -> list[int]:
     """Return how often PAM has checked a wrong password for this service, on each host."""
     logs = (lab.run(host, "journalctl --sync; journalctl -o cat").stdout for host in lab.hosts)
@@ -51,6 +69,7 @@ def test_recovery_with_a_login_password_and_a_sudo_password(lab3: Lab, tmp_path:
     writes = broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     require_passwords(lab3)
+    harden(lab3)
     inventory = with_hosts(lab3, tmp_path / "i.yaml", {}, user="ops", sudo="true")
 
     for variables, phrase in [
@@ -67,6 +86,7 @@ def test_recovery_with_a_login_password_and_a_sudo_password(lab3: Lab, tmp_path:
     done = run(lab3, "-n", "2", inventory=inventory, beside={SSH: PASSWORD, SUDO: PASSWORD})
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
+    assert_no_data_in_sudo_log(lab3)
     assert_no_password_in(done)
     assert (failures(lab3, "sshd"), failures(lab3, "sudo")) == ([1, 1, 1], [1, 1, 0])
     assert [host.short for host in lab3.hosts if "Kq7" in lab3.run(host, "journalctl -o cat").stdout] == []

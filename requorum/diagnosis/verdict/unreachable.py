@@ -140,7 +140,7 @@ def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) ->
 def with_login_advice(problem: Problem, facts: UnreachableHost) -> Problem:
     """Add what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
     problem = replace(problem, remedy=as_sentence(facts.advice), evidence=Evidence.UNREACHABLE_HOST)
-    if facts.jump or facts.is_local:
+    if facts.jump or facts.is_local or facts.accepts_login:
         return problem
     if_broken = f"If the host is broken for good, power it off and {set_lost(facts.name)}."
     return problem.offering(Decisions(lost=(facts.name,)), if_broken)
@@ -187,5 +187,7 @@ def _describe_failure(facts: UnreachableHost) -> str:
         return f"Requorum runs on this host, but cannot inspect it ({facts.reason})."
     if not facts.alive:
         return f"It is unreachable over SSH ({facts.reason})."
+    if facts.accepts_login:
+        return f"Requorum cannot run commands on it ({facts.reason})."
     responder = "Its jump host" if facts.jump else "Its SSH server"
     return f"{responder} responds, but the login fails ({facts.reason})."

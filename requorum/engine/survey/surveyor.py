@@ -67,6 +67,7 @@ from requorum.remote import (
 from requorum.remote import lock as hostlock
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError, describe_read
 from requorum.remote.dialler import BRIEF_SECONDS
+from requorum.remote.errors import LoginShellError, NoSessionError
 from requorum.runtimes.registry import parse_unit
 from requorum.threads import read_each
 
@@ -593,7 +594,8 @@ def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | Unreachable
 def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) -> UnreachableHost:
     if alive is None:
         alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
-    return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump)
+    accepts_login = isinstance(error, (NoSessionError, LoginShellError))
+    return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
 
 
 def foreign_urls(reached: Sequence[HostFacts]) -> list[str]:

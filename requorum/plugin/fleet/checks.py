@@ -24,6 +24,7 @@ from requorum.plugin.fleet.forks import Forks
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, UNCHANGED
 from requorum.plugin.output.layout import WIDTH, labelled, wrap
 from requorum.plugin.state import RUN
+from requorum.progress import WARNING_LABEL
 from requorum.remote import jump_queue
 
 _OUTPUT, _FINDINGS, _JUNIT = "output.txt", "findings.pickle", "junit.xml"
@@ -110,7 +111,8 @@ class _Fleet:
         option = self._config.option
         codes = [entry.exit_code for entry in self._entries]
         for entry in self._entries:
-            if entry.output.strip() and (entry.exit != DONE or options.shows_every_step(self._config)):
+            needs_attention = entry.exit != DONE or WARNING_LABEL in entry.output
+            if entry.output.strip() and (needs_attention or options.shows_every_step(self._config)):
                 self._write("\n" + visible(f" {entry.name} ".center(WIDTH, "#")), bold=True)
                 self._write(entry.output.strip("\n"))
         if option.xmlpath:

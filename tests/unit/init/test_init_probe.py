@@ -16,8 +16,12 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the servers run comma
 
 AS_NOBODY = 'exec setpriv --reuid=65534 /bin/bash --norc -c "$SSH_ORIGINAL_COMMAND"'
 FAKE_SUDO = """\
-case $SSH_ORIGINAL_COMMAND in sudo\\ *)
-  sudo() {{ {}; }}
+case $SSH_ORIGINAL_COMMAND in *sudo\\ *)
+  fake_sudo() {{ {}; }}
+  export -f fake_sudo
+  PATH=$(mktemp -d "$0.XXXXXX"):$PATH
+  printf '%s\\n' '#!/bin/bash' 'fake_sudo "$@"' > "${{PATH%%:*}}/sudo"
+  chmod +x "${{PATH%%:*}}/sudo"
   eval "$SSH_ORIGINAL_COMMAND"; exit
 esac
 """

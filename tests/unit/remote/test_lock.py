@@ -46,8 +46,8 @@ def take(remote: Remote, owner: Owner, expected: HostLock, path: Path) -> str:
 
 def drop_connection(remote: Remote) -> None:
     """Close the connection while it is idle."""
-    assert remote._connection is not None
-    remote._connection.transport.close()
+    assert remote._pool is not None
+    remote._pool.first.transport.close()
 
 
 def test_reading_the_lock_creates_no_file(remote: Remote, path: Path) -> None:

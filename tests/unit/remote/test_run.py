@@ -380,3 +380,12 @@ def test_errors_survive_pickling() -> None:
     error = SudoRefusedError("h", expected="e", found="f", advice="a")
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy)) == (SudoRefusedError, "h: expected e; found f. Next: a")
+
+
+@pytest.mark.parametrize("shell", ["fish", "tcsh"])
+def test_a_login_shell_that_is_not_posix_is_named(start_sshd: Start, connect_to: Connect, shell: str) -> None:
+    """Like fish, the fake rejects one expansion, and quotes the command. That text mentions sudo, which is not at fault."""
+    fake = f'SHELL=/bin/{shell}; [[ $SSH_ORIGINAL_COMMAND != *rq_posix+* ]] || {{ echo "$SSH_ORIGINAL_COMMAND" >&2; exit 1; }}'
+    with pytest.raises(RemoteError) as caught:
+        connect_to(start_sshd(force=fake).host(sudo=True)).run("true")
+    assert caught.value.found.endswith(f"is {shell}, which Requorum does not support")

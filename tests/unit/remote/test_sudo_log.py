@@ -1,0 +1,62 @@
+"""Data stays out of the I/O log of a fake sudo. The rehearsal of passwords has the real one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from requorum import progress
+from requorum.inventory import EtcdHost
+from requorum.remote import Remote, harmless
+from requorum.remote import script as wire
+from tests.unit.remote.loopback_sshd import NAME, Start
+from tests.unit.remote.test_passwords import PASSWORD, SUDO_ASKS, SUDO_DOES_NOT_ASK, give, with_sudo
+from tests.unit.remote.test_run import SUDO_ALLOWS
+
+Connect = Callable[[EtcdHost], Remote]
+
+
+def with_log(sudo: str, log: Path, command: str = '"$@"') -> str:
+    return sudo.replace('exec "$@"', f"{command} < <(exec tee -a {log} 2>/dev/null) | tee -a {log}; exit $PIPESTATUS")
+
+
+@pytest.mark.parametrize(
+    "sudo", [SUDO_ALLOWS, SUDO_ASKS, SUDO_DOES_NOT_ASK], ids=["no password", "asks", "does not ask"]
+)
+def test_only_harmless_output_is_logged(start_sshd: Start, connect_to: Connect, tmp_path: Path, sudo: str) -> None:
+    if sudo != SUDO_ALLOWS:
+        give(PASSWORD)
+    log = tmp_path / "io"
+    remote = connect_to(with_sudo(start_sshd, with_log(sudo, log), tmp_path / "passwords"))
+    data = b"secret\n" * 100_000
+    for script in ("cat; exit 3", f"#{'.' * wire.ARGUMENT_BYTES}\ncat; exit 3"):
+        result = remote.run(script, stdin=data)
+        assert (result.exit, result.stdout_bytes) == (3, data)
+    remote.fetch(harmless("echo secret"), tmp_path / "fetched", seconds=10)
+    with (tmp_path / "fetched").open("rb") as file:
+        assert remote.run(harmless("cat"), file=file, clients_data=True).stdout == "secret\n"
+    assert remote.batch({"a": "echo secret", "b": "true"})["a"].stdout == "secret\n"
+    remote.run(harmless("echo public"))
+    logged = log.read_text()
+    assert "public" in logged
+    assert "secret" not in logged
+    assert "c2VjcmV0" not in logged  # a batch uses base64
+
+
+def test_a_warning_comes_first_if_the_session_is_out_of_reach(
+    start_sshd: Start, connect_to: Connect, tmp_path: Path
+) -> None:
+    """The PID does not lead to the session, as in another namespace."""
+    log = tmp_path / "io"
+    sudo = with_log(SUDO_ALLOWS, log, '"$1" "$2" "$3" 0')
+    remote = connect_to(with_sudo(start_sshd, sudo, tmp_path / "passwords"))
+    warnings: list[tuple[str, str]] = []
+    with progress.showing_warnings(lambda text: warnings.append((text, log.read_text()))):
+        for _ in range(2):
+            assert remote.run("echo secret").stdout == "secret\n"
+    [(warning, logged_before)] = warnings
+    assert NAME in warning
+    assert "log_input or log_output" in warning
+    assert "secret" not in logged_before
