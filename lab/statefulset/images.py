@@ -24,7 +24,7 @@ def provide(lab: Lab, flavour: str) -> str:
     if flavour == "plain":
         tags = kubernetes_programs.tags(kubernetes_programs.path_of(record.root, record.spec.kubernetes))
         return f"{kubernetes_programs.REPOSITORY}/etcd:{tags['etcd']}"
-    scripts = _fake_scripts(flavour)
+    scripts = fake_scripts(flavour)
     digest = hashlib.sha256(b"".join(path.read_bytes() for path in scripts.values())).hexdigest()
     reference = f"lab.invalid/bitnami/etcd:fake-{flavour}-{digest[:12]}"
     install(lab, reference, scripts)
@@ -38,20 +38,28 @@ def install(lab: Lab, reference: str, scripts: dict[str, Path]) -> None:
             if reference in lab.run(node, "ctr -n k8s.io images list -q").stdout.split():
                 continue
             with tempfile.NamedTemporaryFile(dir=lab.record.directory) as archive:
-                kubernetes_programs.write_image(
-                    Path(archive.name),
-                    reference,
-                    _programs(Path(lab.record.root)) | scripts,
-                    [f"{SCRIPTS}/run.sh"],
-                    Entrypoint=[f"{SCRIPTS}/entrypoint.sh"],
-                    Env=[f"PATH={HOME}/bin:/usr/bin:/bin", "HOME=/", "BITNAMI_APP_NAME=etcd"],
-                    User=str(USER),
-                    WorkingDir=HOME,
-                )
+                write_archive(lab, Path(archive.name), reference, scripts)
                 workloads.import_image(lab, node, Path(archive.name))
 
 
-def _fake_scripts(flavour: str) -> dict[str, Path]:
+def write_archive(lab: Lab, path: Path, reference: str, scripts: dict[str, Path]) -> None:
+    """Write that image as an archive for Docker or containerd."""
+    with tempfile.TemporaryDirectory() as directory:
+        # As in the image, the data directory belongs to root, and etcd's user writes to it through root's group.
+        Path(directory).chmod(0o775)
+        kubernetes_programs.write_image(
+            path,
+            reference,
+            {**_programs(Path(lab.record.root)), "/bitnami/etcd/data": Path(directory), **scripts},
+            [f"{SCRIPTS}/run.sh"],
+            Entrypoint=[f"{SCRIPTS}/entrypoint.sh"],
+            Env=[f"PATH={HOME}/bin:/usr/bin:/bin", "HOME=/", "BITNAMI_APP_NAME=etcd"],
+            User=str(USER),
+            WorkingDir=HOME,
+        )
+
+
+def fake_scripts(flavour: str) -> dict[str, Path]:
     sources = {name: name for name in ("common.sh", "entrypoint.sh", "healthcheck.sh", "run.sh")}
     if flavour == "bitnami-old":
         sources |= {"setup.sh": "setup_old.sh", "prestop.sh": "prestop.sh"}

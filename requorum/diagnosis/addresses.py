@@ -63,6 +63,8 @@ def _hosts(urls: Iterable[str]) -> list[str]:
 
 def missing_listen_addresses(facts: HostFacts) -> list[str]:
     """Return the addresses on which etcd is to listen and that the host does not have; none if its own are unknown."""
+    if facts.conf.is_unpublished:  # They are addresses of its container.
+        return []
     network = _Network(facts.machine.addresses, {})
     hosts = _hosts(url for setting in LISTEN_SETTINGS for url in split_urls(facts.conf.get(setting)))
     return [host for host in hosts if network.addresses and is_address(host) and not network.has(host)]

@@ -48,14 +48,19 @@ def command(text: str) -> str:
 def etcdctl(conf: EtcdConfig, arguments: str) -> str:
     """Return an etcdctl command for a member's own host as an indented line, with its endpoint and certificates."""
     prefix = "peer-" if conf.get("peer-cert-file") else ""
+    program = f"ETCDCTL_API=3 {_etcdctl_path(conf)}"
+    path_of = conf.file
+    if conf.launch and conf.is_unpublished:
+        program = f"docker exec -e ETCDCTL_API=3 {shlex.quote(conf.launch.container)} etcdctl"
+        path_of = conf.file_for_etcd
     options = {
         "endpoints": next(iter(conf.local_client_urls), ""),
-        "cacert": conf.file("trusted-ca-file") or conf.file("cert-file"),
-        "cert": conf.file(f"{prefix}cert-file"),
-        "key": conf.file(f"{prefix}key-file"),
+        "cacert": path_of("trusted-ca-file") or path_of("cert-file"),
+        "cert": path_of(f"{prefix}cert-file"),
+        "key": path_of(f"{prefix}key-file"),
     }
     flags = [f"--{name}={shlex.quote(value)}" for name, value in options.items() if value]
-    return command(" ".join(["ETCDCTL_API=3", _etcdctl_path(conf), arguments, *flags]))
+    return command(" ".join([program, arguments, *flags]))
 
 
 def _etcdctl_path(conf: EtcdConfig) -> str:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from requorum.bundle import shell_script
 from requorum.facts.deployment.runtime import TOOL
 
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
 
-NAMES = r"""
+NAMES = (
+    shell_script("facts/network/container.sh")
+    + r"""
 addresses_for() {  # sets `addresses` to what etcd's container defines for name $1; otherwise to $1, and fails
   local pair name=${1,,}
   addresses=
@@ -21,8 +24,8 @@ dial() {  # succeeds if host $2 accepts a connection to port $3 within $1 second
   return 1
 }
 with_names() {  # runs a program with the container's names in a private /etc/hosts, so that TLS can verify a name
-  [[ -n $etcd_hosts && $* == *https://* ]] || { "$@"; return; }
-  unshare --mount -- bash -c 'mount -n --make-rprivate / && mount -n -t tmpfs requorum /tmp || exit
+  [[ -n $etcd_hosts && $* == *https://* ]] || { in_client_network "$@"; return; }
+  in_client_network unshare --mount -- bash -c 'mount -n --make-rprivate / && mount -n -t tmpfs requorum /tmp || exit
     for pair in $0; do echo "${pair##*=} ${pair%=*}"; done > /tmp/hosts
     awk "NR == FNR {own[\$2]; next} {for (i = 2; i <= NF; i++) if (tolower(\$i) in own) \$i = \"\"; print}" \
       /tmp/hosts /etc/hosts >> /tmp/hosts
@@ -31,9 +34,11 @@ with_names() {  # runs a program with the container's names in a private /etc/ho
     umount -n /tmp && exec "$@"' "$etcd_hosts" "$@"
 }
 """
+)
 """Shell: `addresses_for NAME`, `dial SECONDS HOST PORT` and `with_names PROGRAM...`. They change nothing on the host.
 
 They resolve a name as the host's etcd does. A container may define names that its host does not know.
+`with_names` also enters the container's network if the member has no client port on the host.
 """
 
 

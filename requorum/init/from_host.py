@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from requorum.diagnosis.verdict.lineage import own_id
 from requorum.engine.survey.discovery import Hints
-from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError, UnsupportedError
+from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.deployment.offline import advise_talos
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
@@ -29,10 +29,7 @@ from requorum.remote import Remote, RemoteError, UnreachableError
 from requorum.remote.prepare import prepare_logins
 from requorum.remote.sudo import uses_sudo
 
-_TRY_ANOTHER = "Run the command with another member's host."
-_NAME_UNIT = (
-    "If you know the unit that runs the member, add --unit NAME. Or run the command with another member's host."
-)
+_TRY_ANOTHER = "If the cluster has other members, run the command with another member's host."
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,12 +66,11 @@ def _read_facts(host: DraftHost, unit: str = "") -> HostFacts:
             if facts.api.members is None and facts.has_data:
                 return replace(facts, data=surveyor.data(facts))
             return facts
-    except ReprovisionedError:
-        raise MemberListError(f"{host.name} has neither etcd's configuration nor its data.", _TRY_ANOTHER) from None
-    except UnsupportedError as error:
-        raise MemberListError(f"{host.name}: {error.found}.", *error.advice.splitlines()) from None
-    except UndiscoveredError as error:  # its own advice is about an inventory, which does not exist yet
-        raise MemberListError(f"{host.name}: {error.found}.", _NAME_UNIT) from None
+    except UndiscoveredError as error:
+        remedy = error.host_remedy.splitlines()
+        if isinstance(error, ReprovisionedError):
+            remedy.append(_TRY_ANOTHER)
+        raise MemberListError(f"{host.name}: {error.found}.", *remedy) from None
     except RemoteError as error:
         raise _unreadable_error(error) from None
 

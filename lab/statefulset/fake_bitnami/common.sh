@@ -3,10 +3,18 @@
 # The fake decides and destroys as the image does, but has its own messages. It refuses settings that it lacks.
 set -euo pipefail
 
-export ETCD_DATA_DIR=${ETCD_DATA_DIR:-/bitnami/etcd/data}
+export ETCD_DATA_DIR=/bitnami/etcd/data
+export ETCD_LISTEN_CLIENT_URLS=${ETCD_LISTEN_CLIENT_URLS:-http://0.0.0.0:2379}
+export ETCD_ADVERTISE_CLIENT_URLS=${ETCD_ADVERTISE_CLIENT_URLS:-http://127.0.0.1:2379}
 JOIN_SETTINGS=$ETCD_DATA_DIR/new_member_envs
-OWN_ENDPOINT=$MY_POD_NAME.$ETCD_CLUSTER_DOMAIN:2379
 RESTORE_QUEUE=/snapshots/.disaster_recovery
+
+is_in_pod() { [ -n "${MY_POD_NAME:-}" ]; }
+
+OWN_ENDPOINT=127.0.0.1:2379
+if is_in_pod; then
+  OWN_ENDPOINT=$MY_POD_NAME.$ETCD_CLUSTER_DOMAIN:2379
+fi
 
 password=${ETCD_ROOT_PASSWORD:-}
 if [ -n "${ETCD_ROOT_PASSWORD_FILE:-}" ]; then
@@ -39,6 +47,10 @@ count_addresses() { getent ahosts "$ETCD_CLUSTER_DOMAIN" | grep -c STREAM; }
 # The image derives the pods' names from the number of addresses. If a pod has no address, the last pod is overlooked.
 list_endpoints() {
   local count
+  if ! is_in_pod; then
+    echo "$OWN_ENDPOINT"
+    return
+  fi
   count=$(within_a_minute count_addresses | tail -n 1)
   seq -f "$MY_STS_NAME-%g.$ETCD_CLUSTER_DOMAIN:2379" 0 $((count - 1))
 }
@@ -136,7 +148,8 @@ make_data_private() {
 
 # At each start of the first member, etcd serves for a few seconds and is stopped again.
 enable_authentication() {
-  [[ -n $password && $MY_POD_NAME == *-0 ]] || return 0
+  [ -n "$password" ] || return 0
+  ! is_in_pod || [[ $MY_POD_NAME == *-0 ]] || return 0
   start_hidden_etcd /dev/null
   sleep 3
   if [[ $(within_a_minute ask_cluster auth status 2> /dev/null) == *false* ]]; then

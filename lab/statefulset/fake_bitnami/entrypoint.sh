@@ -9,6 +9,7 @@ if [ "$1" = /opt/bitnami/scripts/etcd/run.sh ]; then
   done
   [ ! -e /opt/bitnami/etcd/conf/etcd.yaml ] || fail "this fake does not implement a configuration file"
   [[ -n $password || ${ALLOW_NONE_AUTHENTICATION:-} == yes ]] || fail "root has no password"
+  is_in_pod || ! has_peers || fail "this fake implements several members only in pods"
   make_data_private
   /opt/bitnami/scripts/etcd/setup.sh
 fi

@@ -41,7 +41,8 @@ def _has_failed(link: Link, target: HostFacts) -> bool:
     seen, launch = target.activity, target.conf.launch
     is_up = target.api.is_healthy or bool(seen and seen.state is State.WAITING and not seen.has_exited)
     if link.outcome in (Outcome.UNRESOLVED, Outcome.UNREACHABLE):
-        return is_up or not (launch and launch.ports)  # A container's own network exists only while it runs.
+        # A container's own network exists only while it runs.
+        return is_up or not (launch and (launch.ports or launch.is_isolated))
     return is_up and link.outcome not in (Outcome.ANSWERED, Outcome.CONNECTED)
 
 

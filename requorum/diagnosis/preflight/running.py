@@ -111,9 +111,10 @@ def _file_limit_problem(facts: HostFacts, running: RunningEtcd, restart: str) ->
             f" That limit allows {max(0, running.file_limit - RESERVED_FILES)} connections at each client URL."
             f" The client with the most connections is at {address}."
         )
-    ports = " or ".join(f"dport = :{port}" for port in sorted(facts.conf.client_ports))
+    conf = facts.conf
+    ports = " or ".join(f"dport = :{port}" for port in sorted(conf.client_ports or conf.listen_client_ports))
     remedy = lines(
-        "Stop or correct the client that holds the connections. On the client's host, this shows its process:",
+        "Stop or correct the client that holds the connections. Where the client runs, this shows its process:",
         command(f"ss -tnp '( {ports} )'"),
         f"If the connections are needed, raise the limit (LimitNOFILE or ulimit) in {definition_of(facts)}.",
         restart,

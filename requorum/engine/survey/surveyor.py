@@ -22,7 +22,7 @@ from requorum.diagnosis.preflight.running import is_in_quorum
 from requorum.diagnosis.verdict.lineage import drop_finished_markers
 from requorum.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.engine.platform import Platform
-from requorum.engine.survey.discovery import ForeignEtcdError, Hints, discover
+from requorum.engine.survey.discovery import Hints, discover
 from requorum.engine.survey.histories import find_unrelated, have_common_record, read_histories
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
@@ -87,9 +87,8 @@ class ConfigMovedError(UnexpectedOutputError):
 class UndiscoveredError(UnexpectedOutputError):
     """It could not be determined how a host runs etcd."""
 
-
-class UnsupportedError(UndiscoveredError):
-    """Another tool has to recover a host's etcd. The advice names it."""
+    host_remedy = ""
+    """See `DiscoveryError.host_remedy`."""
 
 
 class ReprovisionedError(UndiscoveredError):
@@ -697,10 +696,10 @@ def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, vers
 
 def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
     problem, kind = error.problem, ReprovisionedError if error.is_blank else UndiscoveredError
-    if isinstance(error, ForeignEtcdError):
-        kind = UnsupportedError
     found = f"{problem.summary.removesuffix('.')} ({problem.code})"
-    return kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
+    converted = kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
+    converted.host_remedy = error.host_remedy
+    return converted
 
 
 def _parse_clients(

@@ -131,6 +131,8 @@ class Launch:
     """The container's published ports. A container in the host's network has none."""
     hosts: tuple[tuple[str, str], ...] = ()
     """What the engine adds to the container's /etc/hosts, as pairs of name and address."""
+    is_isolated: bool = False
+    """The container is known to have a network of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,14 +271,20 @@ class EtcdConfig:
         return split_urls(self.effective("advertise-client-urls"))
 
     @property
+    def is_unpublished(self) -> bool:
+        """Whether the member has no client port on its host, and is queried inside its container's network."""
+        return not self.client_ports
+
+    @property
     def local_client_urls(self) -> tuple[str, ...]:
         """The URLs to try, in this order, to reach the member from its own host.
 
         A container may advertise a port or a name that is valid only in its own network. With TLS, the advertised name
         still comes first, because the server's certificate may have no other.
         """
-        listening = _ports(self.effective("listen-client-urls"), CLIENT_PORT)
-        ports = [port for port in self._published if port.target in listening]
+        if self.is_unpublished:
+            return (self._inner_client_url(),)
+        ports = [port for port in self._published if port.target in self.listen_client_ports]
         advertised, bound = [], []
         for url in self.client_urls:
             parts = urlsplit(url)
@@ -289,6 +297,32 @@ class EtcdConfig:
                 address = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(port.address, port.address)
                 bound.append(f"{parts.scheme}://{f'[{address}]' if ':' in address else address}:{port.published}")
         return (*advertised, *(url for url in bound if url not in advertised))
+
+    def _inner_listen_url(self) -> str:
+        """Return a URL at which etcd listens for clients inside its container, with loopback for a wildcard."""
+        urls = [url for url in split_urls(self.effective("listen-client-urls")) if url.startswith("http")]
+        url = urls[0] if urls else f"http://localhost:{CLIENT_PORT}"
+        return re.sub(r"//(0\.0\.0\.0|\[::\]|localhost):", "//127.0.0.1:", url)
+
+    def _inner_client_url(self) -> str:
+        """Return the URL for queries inside the container. With TLS it has the advertised host, as the certificate does."""
+        listening = self._inner_listen_url()
+        advertised = [url for url in self.client_urls if url.startswith("https") and host_of(url) != "0.0.0.0"]
+        if not listening.startswith("https") or not advertised:
+            return listening
+        return f"{advertised[0].rpartition(':')[0]}:{urlsplit(listening).port}"
+
+    @property
+    def query_hosts(self) -> tuple[tuple[str, str], ...]:
+        """`hosts`, and the name by which an unpublished member is queried. Only Docker's DNS may know that name."""
+        if not self.is_unpublished:
+            return self.hosts
+        name = host_of(self._inner_client_url())
+        with suppress(ValueError):
+            ip_address(name)
+            return self.hosts
+        others = (pair for pair in self.hosts if pair[0] != name)
+        return (name, host_of(self._inner_listen_url())), *others
 
     def resolve_url(self, url: str) -> str:
         """Return a URL with the address in place of a name that this member's container defines."""
@@ -308,7 +342,15 @@ class EtcdConfig:
 
     def _host_ports(self, setting: str, default: int) -> frozenset[int]:
         own = _ports(self.effective(setting), default)
-        return frozenset(port.published for port in self._published if port.target in own) or own
+        published = frozenset(port.published for port in self._published if port.target in own)
+        if published or (self.launch and self.launch.is_isolated):
+            return published
+        return own
+
+    @property
+    def listen_client_ports(self) -> frozenset[int]:
+        """The ports on which etcd itself listens for clients. A container may publish them under other numbers."""
+        return _ports(self.effective("listen-client-urls"), CLIENT_PORT)
 
     @property
     def client_ports(self) -> frozenset[int]:

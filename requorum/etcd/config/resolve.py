@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.etcd.config import docker, shell, traced, yaml_file
+from requorum.etcd.config import bitnami, docker, shell, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Slot, Value
 from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, ConfigError, NotEtcdError, host_path, setting_of
 from requorum.etcd.config.systemd import Account, Service
@@ -145,6 +145,8 @@ def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
     words, texts = command.words, [plain(word) for word in command.words]
     if in_container := docker.command_in_container(command, files):
         return [in_container]
+    if in_image := bitnami.command_run_by(command):
+        return [in_image]
     if script := _script_path(command, files):
         text = files.load(script, words[0]) or ""
         files.interpreters[script] = interpreter = text[2:].partition("\n")[0].strip()

@@ -18,7 +18,6 @@ from requorum.etcd.config.compose.differences import changed_mounts, existing_mo
 from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered, parse_rendered
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import (
-    CLIENT_PORT,
     ConfigError,
     ConfigSource,
     EtcdConfig,
@@ -67,7 +66,7 @@ def read_settings(host: str, project: Project, created: Created | None, files: F
         conf = source.parse(files.texts)
         _require_lasting_data(host, source, conf, created)
         _require_same_mounts(host, source, created, (*conf.referenced_files, *conf.texts))
-        _require_client_port(host, source, conf)
+        _require_nsenter(host, project, conf, files)
         if created:
             problems = _check_same_image(host, source, created)
             if problems:  # The running etcd has the defaults of its own image.
@@ -110,6 +109,7 @@ said=$(timeout 25 {project.command(is_offline=True)} config --format json {shlex
   docker compose version > /dev/null 2>&1 || answer no-plugin "$(docker-compose version --short 2>/dev/null)"
 }}
 answer compose "$said"; answer home "$HOME"
+type -P nsenter > /dev/null || answer no-nsenter yes
 """
 
 
@@ -236,17 +236,14 @@ def _require_same_mounts(host: str, source: ComposeSource, created: Created | No
         raise DiscoveryError(not_applied(host, source, changed.values(), starts=False))
 
 
-def _require_client_port(host: str, source: ComposeSource, conf: EtcdConfig) -> None:
+def _require_nsenter(host: str, project: Project, conf: EtcdConfig, files: Files) -> None:
     """Raise DiscoveryError if the host cannot query its member, which would then seem to have no quorum."""
-    service, project = source.rendered, source.project
-    if service.is_isolated and not any(one.published in conf.client_ports for one in service.ports):
-        port = min(conf.client_ports, default=CLIENT_PORT)
-        summary = f"The Compose service {project.service} has no fixed port on the host at which etcd can be queried."
-        remedy = (
-            f'Add "127.0.0.1:{port}:{port}" to its `ports`, then run this on one host at a time:\n{_recreate(project)}\n'
-            "A service that has only macvlan or ipvlan networks also needs a bridge network to publish a port."
+    if conf.is_unpublished and "no-nsenter" in files.answers:
+        summary = (
+            f"The Compose service {project.service} publishes no client port, and the host lacks nsenter, "
+            "with which Requorum queries etcd inside the container's network."
         )
-        raise DiscoveryError(Problem("port-not-published", host, summary, remedy))
+        raise DiscoveryError(Problem("port-not-published", host, summary, "Install util-linux."))
 
 
 def _recreate(project: Project) -> str:

@@ -8,9 +8,11 @@ NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
 
 
 class DiscoveryError(Exception):
-    def __init__(self, problem: Problem, *, is_blank: bool = False) -> None:
+    def __init__(self, problem: Problem, *, is_blank: bool = False, host_remedy: str = "") -> None:
         super().__init__(str(problem))
         self.problem = problem
+        self.host_remedy = host_remedy or problem.remedy
+        """The remedy without the options of a recovery, which `init` does not have."""
         self.is_blank = is_blank
         """The host has no configured etcd, no etcd process, and no data in the usual places."""
 

@@ -12,6 +12,8 @@ import shlex
 from collections.abc import Sequence
 
 from requorum import invocation
+from requorum.etcd.config import bitnami
+from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
 from requorum.facts.containers.docker import ENGINE, Container, members
 from requorum.facts.deployment.discovery import Discovered
@@ -43,8 +45,7 @@ _CONTAINER_GROUP = re.compile(r"^(?!.*/user@).*/(docker|libpod|nerdctl)[-/]")
 _CHANGE = "member +(add|remove) "
 _BITNAMI_IMAGE = re.compile(r"(^|/)bitnami[a-z]*[/-]etcd([:@]|$)|:[\d.]+-debian-\d+-r\d+")
 """Matches the image's name, or its kind of tag, which a mirror keeps."""
-_BITNAMI_SCRIPT = "/opt/bitnami/scripts/etcd/run.sh"
-"""The image's default command. Its entry point changes the membership only before this command."""
+_FLATCAR = re.compile(r"ExecStart=/usr/lib(64)?/(flatcar|coreos)/etcd-wrapper\b")
 _DIRECTLY = (
     "Requorum can recover it once the container's entrypoint is etcd, with the same data directory and settings."
 )
@@ -86,6 +87,33 @@ def sole_service(found: Discovered) -> Container | None:
     containers = _likely_members(found)
     services = {one.project and (one.project.name, one.project.service) for one in containers}
     return containers[0] if len(services) == 1 and containers[0].project else None
+
+
+def sole_project(found: Discovered) -> Project | None:
+    """Return the Compose project to which every container belongs that may be a member."""
+    projects = [container.project for container in _likely_members(found)]
+    names = {project and project.name for project in projects}
+    return projects[0] if len(names) == 1 else None
+
+
+def is_single_bitnami(container: Container) -> bool:
+    """Return whether a Compose service runs Bitnami's scripts for one member, which they then leave alone."""
+    created = container.created
+    is_default = created.words[:2] == (bitnami.ENTRY_SCRIPT, bitnami.RUN_SCRIPT)
+    return bool(container.project) and is_default and not bitnami.has_peers(created.environment)
+
+
+def check_flatcar(host: str, found: Discovered, named: str) -> Problem | None:
+    """Return the refusal if Flatcar's wrapper runs the member. Every Flatcar host has its unit, so that must be in use."""
+    for unit in found.candidates:
+        starts = []
+        for path in unit.files:
+            starts += re.findall(r"^ExecStart=.+", found.files.texts.get(path, ""), re.MULTILINE)
+        is_meant = named == unit.name or (not named and unit.is_in_use)
+        if is_meant and starts and _FLATCAR.match(starts[-1]):
+            summary = f"{unit.name} starts etcd through Flatcar's etcd-wrapper, which Requorum does not support."
+            return Problem("runtime-unsupported", host, summary, f"Follow {BY_HAND}.\n{advise_salvage()}")
+    return None
 
 
 def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
@@ -205,7 +233,7 @@ def check_command(
     """
     is_bitnami = _BITNAMI_IMAGE.search(image) or any(f"{path}/".startswith("/bitnami/") for path in mounts)
     is_direct = "etcd" in map(posixpath.basename, words[:2])
-    if _BITNAMI_SCRIPT in words or (is_bitnami and not is_direct):
+    if bitnami.RUN_SCRIPT in words or (is_bitnami and not is_direct):
         tool = "Restore a snapshot with the image's own `ETCD_START_FROM_SNAPSHOT` setting, as Bitnami documents."
         return _script_refusal(host, image, "Bitnami's entry script", data_dir, tool)
     return _script_refusal(host, image, "a command", data_dir) if re.search(_CHANGE, " ".join(words)) else None

@@ -7,11 +7,11 @@ import re
 import shlex
 
 from requorum import invocation
+from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
 
 GUIDE = "docs/guides/files.md"
-BITNAMI_DATA = "/bitnami/etcd/data"
 _UNKNOWN = "DATA_DIR"
 _DATA_FLAG = re.compile(r"""(?:^|\s)--?data-dir[= ]+["']?([^\s"';]+)""")
 
@@ -40,7 +40,7 @@ def advise_talos(address: str) -> str:
 
 def find_data_dir(created: Created) -> str:
     """Return the host path of a container's data directory; empty if its command and variables do not show it."""
-    path = created.environment.get("ETCD_DATA_DIR") or BITNAMI_DATA
+    path = created.environment.get("ETCD_DATA_DIR") or bitnami.DATA_DIR
     for previous, word in zip(("", *created.words), created.words, strict=False):
         if previous in ("--data-dir", "-data-dir"):
             path = word

@@ -50,7 +50,8 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             "etcd_wal_dir": conf.wal_dir,
             "etcd_client_urls": ",".join(conf.local_client_urls),
             "etcd_published": "|".join(f"{port:04X}" for port in sorted(published)),  # as in /proc/net/tcp
-            "etcd_hosts": " ".join(map("=".join, conf.hosts)),
+            "etcd_hosts": " ".join(map("=".join, conf.query_hosts)),
+            "etcd_inner_data_dir": conf.file_for_etcd("data-dir") if conf.is_unpublished else "",
             "etcd_forced_in": force.path if conf.launch and force and force.value in TRUE else "",
             "etcd_auto_tls": "yes" if conf.get("auto-tls") in TRUE and not conf.get("cert-file") else "",
             **{variable_of(setting): conf.file(setting) for setting in TLS_FILES},

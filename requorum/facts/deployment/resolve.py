@@ -41,7 +41,10 @@ from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Evidence, Problem
 
-_SET_UNIT = "Set `unit: {}` in the inventory, under `etcd` for all hosts or under this host in etcd.hosts."
+_SET_UNIT = (
+    "Set `unit: NAME` in the inventory, under `etcd` for all hosts or under this host in etcd.hosts. "
+    "For `init`, add `--unit NAME`."
+)
 _IF_REPROVISIONED = (
     "If the host was reprovisioned, install and configure etcd like on the other members, with its own name and "
     "addresses. It will then join."
@@ -196,7 +199,7 @@ def _compose(host: str, readings: Sequence[_Reading], found: Discovered, named: 
     units = list(filter(_may_be_member, readings))
     if units and not named:
         summary = f"etcd is both a Compose service ({members[0].name}) and a unit: {'; '.join(map(str, units))}."
-        remedy = f"Choose the one that belongs to this cluster; Compose's unit is {DOCKER}. {_SET_UNIT.format('NAME')}"
+        remedy = f"Choose the one that belongs to this cluster; Compose's unit is {DOCKER}. {_SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     if service := _removed_member(members[0], project, found):
         own = replace(found, peer_projects=(replace(project, service=service),))
@@ -249,7 +252,7 @@ def _is_pod_meant(host: str, readings: Sequence[_Reading], found: Discovered, na
     rivals = [one for one in readings if _is_rival(one, found)]
     if rivals and not found.is_manifest_aside:
         summary = f"etcd is both a static pod ({KUBEADM.manifest}) and a unit: {'; '.join(map(str, rivals))}."
-        remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {_SET_UNIT.format('NAME')}"
+        remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {_SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     return not rivals
 
@@ -298,8 +301,8 @@ def _named(host: str, readings: Sequence[_Reading], unit: str) -> _Reading:
     if named := next((one for one in readings if unit in (one.unit.name, *one.unit.aliases)), None):
         return named
     others = f"These units run etcd: {'; '.join(map(str, readings))}." if readings else "No other unit runs etcd."
-    summary = f"The inventory names the unit {unit}, but this host has no such unit file. {others}"
-    remedy = "Correct `unit` in the inventory. A host in etcd.hosts may have its own."
+    summary = f"This host has no unit file for {unit}, which was named as etcd's unit. {others}"
+    remedy = "Correct `unit` in the inventory, or `--unit` of `init`. A host in etcd.hosts may have its own."
     raise DiscoveryError(Problem("unit-not-found", host, summary, remedy))
 
 
@@ -315,7 +318,7 @@ def _choose(host: str, readings: Sequence[_Reading], found: Discovered) -> _Read
         left = list(filter(is_likelier, left)) or left
     if len(left) > 1:
         summary = f"Several units run etcd: {'; '.join(map(str, left))}."
-        remedy = f"Choose the one that belongs to this cluster. {_SET_UNIT.format('NAME')}"
+        remedy = f"Choose the one that belongs to this cluster. {_SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     return left[0] if left else None
 
@@ -330,9 +333,7 @@ def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
             raise UnreadFileError(error.path)
         raise _unconfigured(host, found, f"{name} needs {error.path}, which does not exist.")
     if conf is None:
-        remedy = (
-            f"This shows the unit:\n  systemctl cat {name}\nIf another unit runs the member: {_SET_UNIT.format('NAME')}"
-        )
+        remedy = f"This shows the unit:\n  systemctl cat {name}\nIf another unit runs the member: {_SET_UNIT}"
         summary = f"The settings of {name} cannot be determined: {str(error).removesuffix('.')}."
         raise DiscoveryError(Problem("config-unreadable", host, summary, remedy))
     absent = [path for path in wanted if path not in conf.texts and not conf.source.needs_reload(path)]
@@ -397,7 +398,8 @@ def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
 def _as_error(problem: Problem, *without_host: str, is_blank: bool) -> DiscoveryError:
     """Return the error for a problem. The advice `without_host` is added only if the host has no data."""
     problem = replace(problem, evidence=Evidence.MISSING_DATA if is_blank else None)
-    return DiscoveryError(problem.offering(Decisions(lost=(problem.host,)), *without_host), is_blank=is_blank)
+    offered = problem.offering(Decisions(lost=(problem.host,)), *without_host)
+    return DiscoveryError(offered, is_blank=is_blank, host_remedy=problem.remedy)
 
 
 def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
@@ -424,7 +426,7 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
         )
     is_blank = not (found.processes or found.data)
     lost = f"Or rerun with `--lost {host}` to go on without it." if moved else _IF_NODE_REINSTALLED
-    remedy += f"\nIf a unit starts etcd here: {_SET_UNIT.format('NAME')}"
+    remedy += f"\nIf a unit starts etcd here: {_SET_UNIT}"
     return _as_error(Problem("manifest-missing", host, summary, remedy), lost, is_blank=is_blank)
 
 
@@ -435,7 +437,7 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
         running = ", ".join(f"{pid} (in {group})" if group else str(pid) for pid, group in found.processes.items())
         summary = f"etcd is running as process {running}, but no systemd unit file was found that starts it."
         remedy = (
-            f"If a unit does: {_SET_UNIT.format('NAME')}\n"
+            f"If a unit does: {_SET_UNIT}\n"
             "Requorum cannot stop and start an etcd that was started by hand or by another supervisor.\n"
             + advise_salvage()
         )
@@ -443,7 +445,7 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
     found = replace(found, data=(*found.data, *found.volume_data))
     data = f"There is etcd data in {', '.join(found.data)}." if found.data else f"{USUAL_DATA} contains no data."
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
-    remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT.format('NAME')}\n"
+    remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT}\n"
     remedy += f"{_IF_COMPOSE}\n" if found.has_docker else ""
     remedy += "Otherwise, restore etcd's unit and configuration." if found.data else _IF_REPROVISIONED
     problem = Problem("etcd-not-found", host, summary, remedy)

@@ -38,7 +38,8 @@ sample() {  # prints a `_Sample`, and sets `waiting` to the threads that are in 
 } 2>/dev/null
 total() { awk '{sum += $NF} END {printf "%.0f", sum}'; }
 is_deadlocked() {  # succeeds if etcd serves HTTP to this client, but lets a request time out that needs no quorum
-  local url ca cert key said inside=()
+  local url ca cert key said
+  [ -n "$etcd_inner_data_dir" ] || local inside=()
   own_access
   [[ -z $etcd_login && $(limit=0.3 ask "$url" "$ca" "$cert" "$key") == ANSWERED ]] &&
     ! said=$(ctl endpoint status 2>&1) && [[ $said == *DeadlineExceeded* && $said != *connection* ]]

@@ -43,7 +43,7 @@ show_environment() {
 read_at() {
     local kind=$1 etcd_client_urls=$2 url ca cert key response
     if [ "$kind" = advertised ]; then
-        inside=()
+        [ -n "${etcd_inner_data_dir:-}" ] || inside=()
     elif [ ${#inside[@]} -gt 0 ]; then
         # shellcheck disable=SC2317,SC2329  # `ctl` calls it.
         with_names() { "${inside[@]}" "$@"; }

@@ -18,7 +18,7 @@ deaf() {  # succeeds if connections to the client port stay queued for `$1` tent
   own_access
   port=${url##*:}; printf -v port :%04X "${port%%/*}" 2>/dev/null
   for ((left = $1; left >= 0; left--)); do
-    cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk -v port="$port" '
+    in_client_network cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk -v port="$port" '
       substr($2, length($2) - 4) != port {next}
       $4 == "0A" && $5 !~ /:0+$/ {waiting = 1; next}
       $4 == "0A" || $10 > 0 {takes = 1}  # a connection gets an inode when it is accepted

@@ -31,7 +31,8 @@ ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the cred
 }
 ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
   etcd_login=$etcd_login timeout "$1" \
-    bash -c "$(declare -f addresses_for dial with_names own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
+    bash -c "$(declare -f addresses_for dial find_container_pid in_client_network with_names \
+      own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
 }
 """
 """Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""

@@ -15,7 +15,7 @@ from requorum.changes.base import Change, quote
 from requorum.changes.files import AssembleFile, WriteFile, atomic_write
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started
 from requorum.changes.start_log import FAILURES, WATCH_LOG
-from requorum.etcd.config import traced, yaml_file
+from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
 from requorum.etcd.config.traced import Span
@@ -44,6 +44,16 @@ policies() {{
 set_policy() {{  # $1: the policy; the other arguments select the containers
   local ids
   ids=$(service_ids "${{@:2}}") && {{ [ -z "$ids" ] || update_policy "$1" $ids; }}
+}}
+"""
+_IS_SETTING_UP = f"""
+is_setting_up() {{  # succeeds while Bitnami's script runs, whose etcd is about to be stopped again
+  local process name
+  for process in /proc/[0-9]*; do
+    {{ read -r name < $process/comm; }} 2>/dev/null && [ "$name" = {posixpath.basename(bitnami.SETUP_SCRIPT)} ] &&
+      [ $process/root{bitnami.DATA_DIR} -ef "$etcd_data_dir" ] && return
+  done
+  return 1
 }}
 """
 _NEEDS_DOCKER = (
@@ -197,7 +207,8 @@ class StartService(Start):
 
     def test(self) -> str:
         serves = "serves && " if self.serves else ""
-        return f"{_FUNCTIONS}{SERVES}etcd_lives && {serves}has_container -f status=running"
+        functions = f"{_FUNCTIONS}{SERVES}{_IS_SETTING_UP}"
+        return f"{functions}etcd_lives && ! is_setting_up && {serves}has_container -f status=running"
 
     def act(self) -> str:
         seconds = int(self.patience)

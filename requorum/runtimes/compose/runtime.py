@@ -10,6 +10,7 @@ from requorum.changes import Change
 from requorum.changes.backup import SavePodLog
 from requorum.changes.service import EnableEtcd
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.containers.docker import DOCKER, FORCE
@@ -97,7 +98,10 @@ class Compose(Runtime):
         return *project.files, *project.env_files
 
     def container_user(self, facts: HostFacts) -> tuple[str, set[str]]:
-        user, _, group = _source(facts).rendered.user.partition(":")
+        source = _source(facts)
+        user, _, group = (source.rendered.user or source.image.user).partition(":")
+        if not group and bitnami.ENTRY_SCRIPT in source.image.entrypoint:
+            group = "0"  # Docker gives this group to a user who is not in the image's /etc/passwd.
         return numeric_user(user, group)
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:

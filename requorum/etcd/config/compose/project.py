@@ -1,7 +1,4 @@
-"""The Compose project that describes a member, the container that was created from it, and what Compose reports about it.
-
-Nothing about another service is kept.
-"""
+"""The Compose project that describes a member, the container that was created from it, and what Compose reports about it."""
 
 from __future__ import annotations
 
@@ -103,7 +100,9 @@ class Rendered:
     has_volumes_from: bool = False
     ports: tuple[Port, ...] = ()
     is_isolated: bool = False
-    """It does not share the host's network, so the host can rely only on its published ports."""
+    """It does not share the host's network."""
+    has_fixed_address: bool = False
+    """It has an `ipv4_address` in one of its networks."""
     hosts: tuple[tuple[str, str], ...] = ()
     """The pairs of name and address in `extra_hosts`."""
     entrypoint: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
@@ -140,6 +139,7 @@ def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volu
             if can_publish and one.get("protocol", "tcp") == "tcp" and str(one.get("published")).isdecimal()
         ),
         is_isolated=mode != "host",
+        has_fixed_address='"ipv4_address"' in json.dumps(service.get("networks")),
         hosts=tuple(sorted(parse_hosts(entries))),
         entrypoint=None if service.get("entrypoint") is None else tuple(service["entrypoint"]),
         command=None if service.get("command") is None else tuple(service["command"]),

@@ -116,6 +116,7 @@ class ComposeSource(ConfigSource):
             conflicts=found.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
             ports=self.rendered.ports,
             hosts=self.rendered.hosts,
+            is_isolated=self.rendered.is_isolated,
         )
         variables = {key: printable(plain(value.text)) for key, value in found.command.environment.items()}
         config = EtcdConfig(

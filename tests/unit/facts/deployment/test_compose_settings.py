@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from requorum.diagnosis.wording import etcdctl
+from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Created, Project
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Port
@@ -86,9 +88,7 @@ def test_data_is_found_on_the_host(volumes: object, created: Created | None, pat
         (reported() | Files(answers={"compose": ""}), None, "config-unreadable", "-f /kv/compose.yaml config"),
         (reported() | Files(answers={"no-plugin": "1.29.2"}), None, "compose-missing", "docker-compose 1.29.2"),
         (replace(reported(), texts={}, missing=PROJECT.files), None, "config-missing", "/kv/compose.yaml"),
-        (reported(network_mode="bridge"), None, "port-not-published", "127.0.0.1:2379:2379"),
-        (reported(network_mode="bridge", networks=["shared"]), None, "port-not-published", "127.0.0.1:2379:2379"),
-        (reported(network_mode="bridge", networks=["lan"], ports=PORTS), None, "port-not-published", "macvlan"),
+        (reported(network_mode="bridge") | Files(answers={"no-nsenter": "yes"}), None, "port-not-published", "nsenter"),
         (reported(), replace(container("/srv"), command=(*COMMAND, "--wal-dir=/w")), "data-in-container", "/w,"),
     ],
 )
@@ -106,6 +106,41 @@ def test_member_is_reached_through_its_published_port(address: str, reached: str
     assert conf.local_client_urls == ("http://kv:12379", f"http://{reached}:12379")
     assert (conf.client_urls, conf.client_ports) == (("http://kv:2379",), {12379})
     assert f"{12379:04X}" in preamble.variables(conf, "docker.service")["etcd_published"].split("|")
+
+
+@pytest.mark.parametrize("keys", [{}, {"networks": ["shared"]}, {"networks": ["lan"], "ports": PORTS}])
+def test_member_without_a_published_port_is_queried_in_its_container(keys: dict) -> None:
+    conf = read(reported(network_mode="bridge", **keys))
+    assert conf.local_client_urls == ("http://127.0.0.1:2379",)
+    assert not conf.client_ports | conf.peer_ports, "another program may have these ports on the host"
+    assert preamble.variables(conf, "docker.service")["etcd_inner_data_dir"] == "/data"
+    assert etcdctl(conf, "defrag").startswith("  docker exec -e ETCDCTL_API=3 kv-etcd-1 etcdctl defrag ")
+
+
+def of_bitnami(**environment: str) -> Files:
+    mounts = [{"type": "bind", "source": "/srv", "target": "/bitnami"}]
+    image = {"Config": {"Entrypoint": [bitnami.ENTRY_SCRIPT], "Cmd": [bitnami.RUN_SCRIPT]}}
+    text = f"services:\n  etcd:\n    environment: {json.dumps(environment)}\n"
+    files = reported(command=None, volumes=mounts, environment=environment)
+    return files | Files({"/kv/compose.yaml": text}, answers={"image etcd:3": json.dumps(image)})
+
+
+def test_bitnamis_scripts_decide_the_data_directory_and_the_default_urls() -> None:
+    conf = read(of_bitnami(ETCD_DATA_DIR="/ignored"))
+    assert conf.data_dir == "/srv/etcd/data"
+    assert conf.client_urls == ("http://127.0.0.1:2379",)
+
+
+def test_no_edit_gives_bitnamis_scripts_a_second_member() -> None:
+    conf = read(of_bitnami(ETCD_NAME="a"))
+    assert conf.edits({"initial-cluster": "a=http://a:2380"})
+    with pytest.raises(ConfigError):
+        conf.edits({"initial-cluster": "a=http://a:2380,b=http://b:2380"})
+
+
+def test_file_that_bitnamis_scripts_write_is_refused() -> None:
+    with pytest.raises(DiscoveryError, match="ETCD_CFG_"):
+        read(of_bitnami(ETCD_CFG_NAME="a"))
 
 
 def test_name_from_extra_hosts_is_resolved() -> None:

@@ -134,7 +134,7 @@ def test_member_next_to_k3s_and_a_container_is_found(host: FakeSystemdHost) -> N
     [
         ([{}], "container-undescribed", "etcdutl snapshot restore"),
         ([{"io.rancher.rke.container.name": "etcd"}], "etcd-managed-elsewhere", "rke etcd snapshot-restore"),
-        ([service("a"), service("b")], "several-members-on-host", "etcdutl snapshot restore"),
+        ([service("a"), {}], "several-members-on-host", "etcdutl snapshot restore"),
     ],
 )
 def test_containers_are_named(host: FakeSystemdHost, labels: list[dict[str, str]], code: str, tool: str) -> None:
@@ -142,6 +142,21 @@ def test_containers_are_named(host: FakeSystemdHost, labels: list[dict[str, str]
         add_container(host, f"kv-{number}", own)
     assert_named(host, code, "kv-0 (image coreos/etcd:v3, Docker is stopped)", tool)
     assert salvage("DATA_DIR") in error_on(host).problem.remedy
+
+
+def test_stopped_member_of_the_same_project_is_named_without_compose(host: FakeSystemdHost) -> None:
+    add_container(host, "kv-a", service("a"))
+    add_container(host, "kv-b", service("b"), is_retired=True)
+    assert_named(host, "several-members-on-host", "on this host: a, b.", salvage("etcd-copies"))
+
+
+def test_flatcars_wrapper_is_refused_only_if_it_is_in_use(host: FakeSystemdHost) -> None:
+    host.write({f"{SYSTEM}/etcd-member.service": unit("ExecStart=/usr/lib/flatcar/etcd-wrapper $ETCD_OPTS")})
+    host.state("etcd-member.service", "failed", "enabled")
+    assert_named(host, "runtime-unsupported", "Flatcar", salvage("DATA_DIR"))
+    host.state("etcd-member.service", "inactive", "disabled")
+    host.write({OWN: MEMBER})
+    assert found_on(host).unit == "etcd.service"
 
 
 def test_unit_that_only_starts_a_container_does_not_describe_it(host: FakeSystemdHost) -> None:

@@ -1,0 +1,35 @@
+# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# Reach a member whose container publishes no client port. Only such a member has `etcd_inner_data_dir`.
+
+# Set `container_pid` to a process in the member's container.
+find_container_pid() {
+    local process name id
+    # Another container may run another etcd, so the data directory decides. This starts no program.
+    for process in /proc/[0-9]*; do
+        { read -r name < "$process/comm"; } 2> /dev/null || continue
+        if [[ $name == etcd && ! $process/root -ef / && $process/root$etcd_inner_data_dir -ef $etcd_data_dir ]]; then
+            container_pid=${process#/proc/}
+            return
+        fi
+    done
+    # The directory may have been moved or deleted. Asking a stopped Docker would start it.
+    systemctl is-active --quiet docker.service || return 1
+    id=$(timeout -k 1 10 docker ps --quiet -f "label=com.docker.compose.project=$etcd_compose_project" \
+        -f "label=com.docker.compose.service=$etcd_compose_service" -f label=com.docker.compose.oneoff=False)
+    [ -n "$id" ] || return 1
+    container_pid=$(timeout -k 1 10 docker container inspect -f '{{.State.Pid}}' "$id")
+    [[ $container_pid == [1-9]* ]]
+}
+
+# Run a program of the host in the network in which the member can be queried.
+in_client_network() {
+    local container_pid
+    if [ -z "$etcd_inner_data_dir" ]; then
+        "$@"
+    elif find_container_pid; then
+        nsenter -t "$container_pid" -n -- "$@"
+    else
+        echo "etcd's container is not running." >&2
+        return 1
+    fi
+}

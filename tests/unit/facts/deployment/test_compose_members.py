@@ -1,0 +1,58 @@
+"""Several members on one host are told from a Compose file that several hosts share."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from requorum.etcd.config.compose.project import Project
+from requorum.facts.deployment.compose_members import check_single_member
+from requorum.facts.deployment.config_files import Files
+
+
+def member(peer: str, published: int = 0, **keys: object) -> dict:
+    return {
+        "image": "coreos/etcd:v3",
+        "environment": {"ETCD_INITIAL_ADVERTISE_PEER_URLS": f"http://{peer}", "ETCD_DATA_DIR": "/data/kv"},
+        "ports": [{"published": str(published), "target": 2380}] if published else [],
+        "volumes": [{"type": "bind", "source": "/my data", "target": "/data"}],
+        **keys,
+    }
+
+
+def check(own: dict, other: dict):
+    files = Files(answers={"services": json.dumps({"services": {"a": own, "b": other}})})
+    found = SimpleNamespace(containers=(), processes={}, files=files)
+    return check_single_member("host", found, Project("kv", "a", "/kv", ("/kv/compose.yaml",)))
+
+
+FIXED = {"net": {"ipv4_address": "192.0.2.2"}}
+TOGETHER = {
+    "names of services": (member("a:2380"), member("b:2380")),
+    "published too": (member("a:2380", 12380), member("b:2380", 2380)),
+    "ports of the host": (member("192.0.2.1:1", 1), member("192.0.2.1:2", 2)),
+    "fixed addresses": (member("192.0.2.1:2380", 1), member("192.0.2.2:2380", 2380, networks=FIXED)),
+    "host's network": (member("localhost:1", network_mode="host"), member("localhost:2", network_mode="host")),
+}
+ALONE = {
+    "same ports": (member("a:2380", 2380), member("b:2380", 2380)),
+    "other address": (member("192.0.2.1:1", 1), member("192.0.2.2:2", 2)),
+    "host's network": (member("a:2380", network_mode="host"), member("b:2380", network_mode="host")),
+    "client": (member("a:2380"), {"image": "coreos/etcd:v3", "command": ["etcdctl", "watch", "x"]}),
+    "backup script": (member("a:2380"), {"image": "coreos/etcd:v3", "command": ["/backup.sh"]}),
+    "proxy": (member("a:2380"), member("b:2380", command=["etcd", "grpc-proxy", "start"])),
+}
+
+
+@pytest.mark.parametrize("layout", TOGETHER)
+def test_second_member_is_recognized_without_a_container(layout: str) -> None:
+    problem = check(*TOGETHER[layout])
+    assert problem.code == "several-members-on-host"
+    assert "\n  cp -aT '/my data/kv' etcd-copies/b\n" in problem.remedy
+
+
+@pytest.mark.parametrize("layout", ALONE)
+def test_other_service_is_no_member_on_this_host(layout: str) -> None:
+    assert check(*ALONE[layout]) is None
