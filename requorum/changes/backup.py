@@ -14,6 +14,7 @@ from requorum.facts.host import HostFacts
 from requorum.parsing.backup_names import SUMS
 from requorum.progress import seconds_for
 from requorum.remote.recording import harmless
+from requorum.remote.sync import SYNC_PROGRAM
 
 OTHER_FILES = "other-files"
 """The subdirectory of a configuration backup for the files outside /etc/etcd."""
@@ -185,7 +186,7 @@ is_unchanged() {{
     [ "$(stat -L -c %s "$db")" = "$(stat -c %s "$db_copy")" ]; then hashed={_DATABASE}; fi
   is_equal
 }}
-flush() {{ find {part} -type f -print0 | xargs -0 -r sync; }}
+flush() {{ find {part} -type f -print0 | xargs -0 -r {SYNC_PROGRAM}; }}
 seal() {{
   local sums record
   if [ -n "$asking" ] && record=$(cat <&"$asking") && [ -n "$record" ] && [ -n "$hashed" ] &&

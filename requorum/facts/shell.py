@@ -58,9 +58,14 @@ valid() {  # print the CAs in a file that have not expired, or else all, so that
 
 IS_SIGNED = (
     VALID
+    + shell_script("facts/pki/same_subject.sh")
     + r"""is_signed() {  # succeeds if a CA in file $1 has signed the chain in file $2, and sets `verified` to openssl's output
   verified=$(openssl verify -partial_chain -CAfile "$1" -untrusted "$2" "$2" 2>&1)
   [[ $verified != *expired* ]] || verified=$(openssl verify -partial_chain -CAfile <(valid "$1") -untrusted "$2" "$2" 2>&1)
+  local certificate
+  if [[ $verified != *"$2: OK" && -r $2 ]] && certificate=$(vouch_for_same_subject "$1" < "$2"); then
+    verified=$(openssl verify -partial_chain -CAfile <(echo "$certificate") "$2" 2>&1)
+  fi
   [[ $verified == *"$2: OK" ]]
 }
 """

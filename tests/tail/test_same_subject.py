@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from lab import binaries, rhel7, wait
 from requorum.facts.network import peers
 from requorum.facts.pki.certificates import PAIRS, CertificateFile, Certificates
+from requorum.facts.shell import IS_SIGNED
 from requorum.procedures.certificates.fixture import _handshake_script
 from tests.unit.local_shell import LocalShell
 
@@ -150,3 +151,12 @@ def test_the_handshake_before_a_join(shell, files, ports, address, trusted, own,
     )
     output = shell.run(_handshake_script(f"https://{address}:{ports['peer']}", Certificates(certificates))).stdout
     assert bool(output) == bool(reason), output
+
+
+@pytest.mark.parametrize(
+    ("trusted", "is_signed"),
+    [("good-ca.crt", True), ("both.crt", True), ("other-ca.crt", False), ("good-expired-ca.crt", False)],
+)
+def test_the_choice_of_a_client_certificate(shell, files, trusted, is_signed):
+    result = shell.run(f"{IS_SIGNED}cd {files}; is_signed {trusted} good.crt")
+    assert (result.exit == 0) == is_signed

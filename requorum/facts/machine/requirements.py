@@ -56,7 +56,8 @@ _ACCESS = r"""
 is_denied() {  # succeeds if etcd's user lacks access $2 (enter, or full) to directory $1, whatever its parents allow
   local at=/proc/self/fd/0 more=()
   [ "$2" = enter ] || more=(-a -r $at -a -w $at)
-  chroot --userspec="$uid:$gid" --groups="$groups" / test -x $at "${more[@]}" 2>/dev/null < "$1"
+  # The program `test` of uutils ignores ACLs and supplementary groups.
+  chroot --userspec="$uid:$gid" --groups="$groups" / bash --norc -c 'test "$@"' test -x $at "${more[@]}" 2>/dev/null < "$1"
   [ $? = 1 ]
 }
 use_of() {  # prints whether directory $1 contains anything but the way to etcd's directories

@@ -17,6 +17,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.restore import Stage
 from requorum.facts.state.api import Api, Member, MemberList, Status
+from requorum.remote.sync import SYNC_PROGRAM
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
@@ -50,7 +51,7 @@ def finish_staging(user: str) -> str:
     return f"""{_OWNER}data=${{part%/*}}
 chown -R "$(owner_for "$data" {quote(user)})" "$part" && chmod -R u+rwX,go= "$part" || return 1
 if {LABELLED}; then chcon -R --reference="$data/." "$part"; fi
-find "$part" -exec sync {{}} + && mv -T "$part" "$staged" && sync "$data\""""
+find "$part" -exec {SYNC_PROGRAM} {{}} + && mv -T "$part" "$staged" && sync "$data\""""
 
 
 @dataclass(frozen=True)
