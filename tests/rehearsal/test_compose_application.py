@@ -169,21 +169,26 @@ def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     shop.assert_whole()
 
 
-def test_single_member_of_a_fake_of_bitnamis_image(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("has_password", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_single_member_of_a_fake_of_bitnamis_image(
+    shop: Shop, has_password: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     archive = on_control_node(shop.lab, "/root/bitnami.tar")
     bitnami_images.write_archive(shop.lab, archive, BITNAMI, bitnami_images.fake_scripts("bitnami-old"))
     shop.lab.run(HOST, "docker load -i /root/bitnami.tar", timeout=120)
-    shop.etcdctl += f" --user root:{PASSWORD}"
-    shop.start(
-        etcd1={"image": BITNAMI, "environment": [f"ETCD_ROOT_PASSWORD={PASSWORD}"], "volumes": ["data:/bitnami/etcd"]}
-    )
+    variable = "ALLOW_NONE_AUTHENTICATION=yes"
+    if has_password:
+        variable = f"ETCD_ROOT_PASSWORD={PASSWORD}"
+        shop.etcdctl += f" --user root:{PASSWORD}"
+    shop.start(etcd1={"image": BITNAMI, "environment": [variable], "volumes": ["data:/bitnami/etcd"]})
     data_dir = "/var/lib/docker/volumes/shop_data/_data/data"
 
     shop.init()
-    inventory = shop.directory / "shop.yaml"
-    login = "\netcd:\n  auth: {user: root, password_env: ETCD_ROOT_PASSWORD}"
-    inventory.write_text(inventory.read_text().replace("\netcd:", login))
-    monkeypatch.setenv("ETCD_ROOT_PASSWORD", PASSWORD)
+    if has_password:
+        inventory = shop.directory / "shop.yaml"
+        login = "\netcd:\n  auth: {user: root, password_env: ETCD_ROOT_PASSWORD}"
+        inventory.write_text(inventory.read_text().replace("\netcd:", login))
+        monkeypatch.setenv("ETCD_ROOT_PASSWORD", PASSWORD)
     backup = shop.back_up()
 
     shop.damage_database(data_dir)

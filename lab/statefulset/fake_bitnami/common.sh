@@ -157,6 +157,9 @@ enable_authentication() {
     ask_cluster user add "root:$password"
     ask_cluster user grant-role root root
     ask_cluster auth enable
+  elif ! is_in_pod; then
+    # The image asks without a login, which fails. In pods, this fake saves that minute.
+    within_a_minute etcdctl auth status &> /dev/null || true
   fi
   stop_hidden_etcd
 }

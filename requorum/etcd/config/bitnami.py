@@ -17,7 +17,9 @@ ENTRY_SCRIPT = "/opt/bitnami/scripts/etcd/entrypoint.sh"
 RUN_SCRIPT = "/opt/bitnami/scripts/etcd/run.sh"
 """The image's default command. The entry script runs `SETUP_SCRIPT` only before this command."""
 SETUP_SCRIPT = "/opt/bitnami/scripts/etcd/setup.sh"
-"""If root has a password, it starts an etcd that serves for a few seconds and is stopped again."""
+"""If root has a password, it starts an etcd that serves for a while and is stopped again."""
+SETUP_SECONDS = 110
+"""How long that script may take. Once authentication is on, it asks etcd without a login for a minute, and then gives up."""
 DATA_DIR = "/bitnami/etcd/data"
 
 _CONFIG_DIR = "/opt/bitnami/etcd/conf"

@@ -222,6 +222,7 @@ has_ended() {{  # A joiner may exit until every peer knows of it, so one without
   [ -e {FORCE} ] || [ $((++starts)) -gt {FAILURES} ] || ! ask_docker start $(service_ids)
 }}
 {self.exit_if_stalled(has_failed="! etcd_lives")}until holds; do
+  if [ $SECONDS -lt {bitnami.SETUP_SECONDS} ] && is_setting_up; then end=$((SECONDS + {seconds})); fi
   if has_ended || keeps_failing || is_late; then show_failure; return 1; fi
   sleep 0.1
 done
