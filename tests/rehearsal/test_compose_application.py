@@ -164,8 +164,15 @@ def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     console.run("init --local -o shop.yaml")
     console.run("check -i shop.yaml")
     console.run("backup -i shop.yaml --to backups")
+    restore = "recover -i shop.yaml --confirm shop --restore $(dirname backups/*/manifest.json)"
+
+    console.run(f"{restore} --accept-loss", kill_after="docker stop")
+    console.run("abort -i shop.yaml --confirm shop")
+    shop.wait_until_serving()
+    shop.assert_whole()
+
     shop.shell("docker kill etcd1; rm -r data")
-    console.run("recover -i shop.yaml --confirm shop --restore $(dirname backups/*/manifest.json)")
+    console.run(restore)
     shop.assert_whole()
 
 
@@ -192,6 +199,9 @@ def test_single_member_of_a_fake_of_bitnamis_image(
     backup = shop.back_up()
 
     shop.damage_database(data_dir)
+    shop.recover()
+
+    shop.lose_quorum()
     shop.recover()
 
     shop.shell(f"docker kill etcd1; rm -r {data_dir}")

@@ -340,8 +340,7 @@ class EtcdConfig:
     def _published(self) -> tuple[Port, ...]:
         return self.launch.ports if self.launch else ()
 
-    def _host_ports(self, setting: str, default: int) -> frozenset[int]:
-        own = _ports(self.effective(setting), default)
+    def _host_ports(self, own: frozenset[int]) -> frozenset[int]:
         published = frozenset(port.published for port in self._published if port.target in own)
         if published or (self.launch and self.launch.is_isolated):
             return published
@@ -353,14 +352,18 @@ class EtcdConfig:
         return _ports(self.effective("listen-client-urls"), CLIENT_PORT)
 
     @property
+    def listen_peer_ports(self) -> frozenset[int]:
+        return _ports(self.effective("listen-peer-urls"), PEER_PORT)
+
+    @property
     def client_ports(self) -> frozenset[int]:
         """The host's ports on which the member listens for clients."""
-        return self._host_ports("listen-client-urls", CLIENT_PORT)
+        return self._host_ports(self.listen_client_ports)
 
     @property
     def peer_ports(self) -> frozenset[int]:
         """The host's ports on which the member listens for peers."""
-        return self._host_ports("listen-peer-urls", PEER_PORT)
+        return self._host_ports(self.listen_peer_ports)
 
     def serves(self, url: str) -> bool:
         """Return whether a client URL has a scheme and port that the member advertises or listens on."""

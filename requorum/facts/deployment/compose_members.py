@@ -25,12 +25,17 @@ from requorum.problems import Problem
 
 GUIDE = "docs/guides/compose.md"
 _PEER_URL = re.compile(r"""initial[-_]advertise[-_]peer[-_]urls[= ]+["']?([^\s,"']+)""", re.IGNORECASE)
+_HAS_PEERS = re.compile(r"initial[-_]cluster[= ]+\S+,|config[-_]file|discovery", re.IGNORECASE)
+"""Matches settings that list several members, or that keep the list elsewhere."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Service:
     name: str
     rendered: Rendered
+    network_names: frozenset[str]
+    """The names and fixed addresses that it has in Docker's networks."""
+    has_profile: bool
 
     @property
     def container(self) -> Container:
@@ -47,10 +52,15 @@ class _Service:
         return Container(rendered.container, rendered.container, "absent", created=created)
 
     @property
+    def settings(self) -> str:
+        """Its command and its variables, as one text."""
+        variables = map("=".join, self.rendered.environment.items())
+        return " ".join((*self.container.created.words, *variables))
+
+    @property
     def peer_url(self) -> str:
         """The first advertised peer URL; empty if the command and the variables do not show it."""
-        variables = map("=".join, self.rendered.environment.items())
-        match = _PEER_URL.search(" ".join((*self.container.created.words, *variables)))
+        match = _PEER_URL.search(self.settings)
         return match[1] if match and is_url(match[1]) else ""
 
     @property
@@ -67,7 +77,8 @@ def check_single_member(host: str, found: Discovered, project: Project) -> Probl
 
     services = {service.name: service for service in _read_services(project, found.files)}
     if project.service in services:
-        names = _members_on_host(services[project.service], list(services.values()))
+        started = {name for name, container in containers.items() if container.status != "created"}
+        names = _members_on_host(services[project.service], list(services.values()), started)
     else:  # Compose cannot read the whole project, for example because a file of another service is missing.
         names = sorted(containers)
     if len(names) < 2:
@@ -91,36 +102,50 @@ def _read_services(project: Project, files: Files) -> Iterator[_Service]:
     output = files.answers["services"]
     volumes = container_engine.volumes_in(files)
     try:
-        for name in sorted(json.loads(output)["services"]):
-            yield _Service(name, parse_rendered(output, replace(project, service=name), volumes))
-    except (ConfigError, ValueError, KeyError, TypeError):
+        for name, definition in sorted(json.loads(output)["services"].items()):
+            rendered = parse_rendered(output, replace(project, service=name), volumes)
+            names = {name, rendered.container, rendered.hostname}
+            for network in filter(None, (definition.get("networks") or {}).values()):
+                names.update(network.get("aliases", ()), [network.get("ipv4_address", "")])
+            yield _Service(name, rendered, frozenset(names), has_profile=bool(definition.get("profiles")))
+    except (ConfigError, ValueError, KeyError, TypeError, AttributeError):
         return
 
 
-def _members_on_host(own: _Service, services: Sequence[_Service]) -> list[str]:
-    """Return the names of the services that run a member on the host of `own`."""
+def _members_on_host(own: _Service, services: Sequence[_Service], started: set[str]) -> list[str]:
+    """Return the services that run a member of the cluster of `own` on its host. Those in `started` have run there."""
     candidates = {}
     for service in services:
-        created = service.container.created
-        if service is own or (is_member_command(created.image, created.words) and not _is_elsewhere(service, own)):
+        is_here = service.name in started or not _is_elsewhere(service, own)
+        if service is own or (is_here and _may_be_peer(service, own)):
             candidates[service.name] = signs_of(service.container, ())
     return [name for name, signs in candidates.items() if not any(map(signs.is_sidecar_of, candidates.values()))]
 
 
+def _may_be_peer(service: _Service, own: _Service) -> bool:
+    """Return whether a service may run a member of the same cluster, rather than a client or an etcd of its own."""
+    created = service.container.created
+    if not is_member_command(created.image, created.words):
+        return False
+    if _HAS_PEERS.search(service.settings):
+        return True
+    if service.peer_url:
+        return service.peer_url in own.settings
+    return created.image == own.rendered.image and ".sh" in " ".join(created.words)  # A script hides the settings.
+
+
 def _is_elsewhere(service: _Service, own: _Service) -> bool:
     """Return whether a service is meant for another host. Hosts may share one file, and each start one of its services."""
-    if service.published_ports & own.published_ports:
-        return True
     peer = urlsplit(service.peer_url)
-    if not peer.hostname:
-        return not service.rendered.is_isolated
-    if peer.hostname in (*THIS_MACHINE, urlsplit(own.peer_url).hostname):
+    address = peer.hostname or ""
+    if address in THIS_MACHINE or address.startswith("127.") or address == urlsplit(own.peer_url).hostname:
         return False
-    if not service.rendered.is_isolated:
+    if service.has_profile or not service.rendered.is_isolated or address in dict(own.rendered.hosts):
         return True
-    # A name without a dot, or a port that is not published, belongs to Docker's network on this host.
-    is_external = "." in peer.hostname or peer.hostname in dict(own.rendered.hosts)
-    return is_external and peer.port in service.published_ports and not service.rendered.has_fixed_address
+    if peer.port in service.published_ports and address not in service.network_names:
+        return True
+    on_all_addresses = {port.published for port in service.rendered.ports if port.address in ("", "0.0.0.0")}
+    return bool(on_all_addresses & own.published_ports)
 
 
 def _refusal(host: str, project: Project, services: Sequence[str], data_dirs: Sequence[str]) -> Problem:

@@ -41,6 +41,8 @@ def advise_talos(address: str) -> str:
 def find_data_dir(created: Created) -> str:
     """Return the host path of a container's data directory; empty if its command and variables do not show it."""
     path = created.environment.get("ETCD_DATA_DIR") or bitnami.DATA_DIR
+    if bitnami.ENTRY_SCRIPT in created.words:  # It ignores the variable.
+        path = bitnami.DATA_DIR
     for previous, word in zip(("", *created.words), created.words, strict=False):
         if previous in ("--data-dir", "-data-dir"):
             path = word

@@ -31,10 +31,15 @@ def parse(output: str) -> tuple[str, ...]:
     return tuple(sorted(output.split()))
 
 
-PORTS_COMMAND = r"""
-cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
-  awk '$4=="0A" {n=split($2,a,":"); if (!seen[a[n]]++) printf "%s ", a[n]}'
+def ports_command(process: str = "/proc") -> str:
+    """Return the command that prints the listening ports of the host, or those in the network of a process (/proc/PID)."""
+    return f"""
+cat {process}/net/tcp {process}/net/tcp6 2>/dev/null |
+  awk '$4=="0A" {{n=split($2,a,":"); if (!seen[a[n]]++) printf "%s ", a[n]}}'
 """
+
+
+PORTS_COMMAND = ports_command()
 
 OTHER_PORTS = f"""
 other_ports() {{  # prints the listening ports, or nothing if etcd is running before or after they are read

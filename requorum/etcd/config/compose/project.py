@@ -101,8 +101,6 @@ class Rendered:
     ports: tuple[Port, ...] = ()
     is_isolated: bool = False
     """It does not share the host's network."""
-    has_fixed_address: bool = False
-    """It has an `ipv4_address` in one of its networks."""
     hosts: tuple[tuple[str, str], ...] = ()
     """The pairs of name and address in `extra_hosts`."""
     entrypoint: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
@@ -139,7 +137,6 @@ def _service(whole: dict[str, Any], project: Project, volumes: Mapping[str, Volu
             if can_publish and one.get("protocol", "tcp") == "tcp" and str(one.get("published")).isdecimal()
         ),
         is_isolated=mode != "host",
-        has_fixed_address='"ipv4_address"' in json.dumps(service.get("networks")),
         hosts=tuple(sorted(parse_hosts(entries))),
         entrypoint=None if service.get("entrypoint") is None else tuple(service["entrypoint"]),
         command=None if service.get("command") is None else tuple(service["command"]),

@@ -7,24 +7,30 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.etcd.config.compose.project import Project
+from requorum.etcd.config.compose.project import Created, Project
+from requorum.facts.containers.docker import Container
 from requorum.facts.deployment.compose_members import check_single_member
 from requorum.facts.deployment.config_files import Files
+from tests.unit.facts.deployment.test_foreign import service
 
 
 def member(peer: str, published: int = 0, **keys: object) -> dict:
     return {
         "image": "coreos/etcd:v3",
-        "environment": {"ETCD_INITIAL_ADVERTISE_PEER_URLS": f"http://{peer}", "ETCD_DATA_DIR": "/data/kv"},
+        "environment": {
+            "ETCD_INITIAL_ADVERTISE_PEER_URLS": f"http://{peer}",
+            "ETCD_DATA_DIR": "/data/kv",
+            "ETCD_INITIAL_CLUSTER": "a=A,b=B",
+        },
         "ports": [{"published": str(published), "target": 2380}] if published else [],
         "volumes": [{"type": "bind", "source": "/my data", "target": "/data"}],
         **keys,
     }
 
 
-def check(own: dict, other: dict):
+def check(own: dict, other: dict, *containers: Container):
     files = Files(answers={"services": json.dumps({"services": {"a": own, "b": other}})})
-    found = SimpleNamespace(containers=(), processes={}, files=files)
+    found = SimpleNamespace(containers=containers, processes={}, files=files)
     return check_single_member("host", found, Project("kv", "a", "/kv", ("/kv/compose.yaml",)))
 
 
@@ -35,8 +41,13 @@ TOGETHER = {
     "ports of the host": (member("192.0.2.1:1", 1), member("192.0.2.1:2", 2)),
     "fixed addresses": (member("192.0.2.1:2380", 1), member("192.0.2.2:2380", 2380, networks=FIXED)),
     "host's network": (member("localhost:1", network_mode="host"), member("localhost:2", network_mode="host")),
+    "loopback": (member("127.0.0.1:1", network_mode="host"), member("127.0.0.2:1", network_mode="host")),
 }
 ALONE = {
+    "cluster of its own": (member("a:2380"), {"image": "coreos/etcd:v3"}),
+    "waits for etcd": (member("a:2380"), {"image": "app", "command": ["./wait-for.sh", "etcd", "--", "app"]}),
+    "short host names": (member("node1:1", 1), member("node2:2", 2)),
+    "a profile for each host": (member("a:2380", profiles=["a"]), member("b:2380", profiles=["b"])),
     "same ports": (member("a:2380", 2380), member("b:2380", 2380)),
     "other address": (member("192.0.2.1:1", 1), member("192.0.2.2:2", 2)),
     "host's network": (member("a:2380", network_mode="host"), member("b:2380", network_mode="host")),
@@ -51,6 +62,13 @@ def test_second_member_is_recognized_without_a_container(layout: str) -> None:
     problem = check(*TOGETHER[layout])
     assert problem.code == "several-members-on-host"
     assert "\n  cp -aT '/my data/kv' etcd-copies/b\n" in problem.remedy
+
+
+@pytest.mark.parametrize(("status", "is_refused"), [("exited", True), ("created", False)])
+def test_container_that_has_run_shows_where_its_member_is(status: str, is_refused: bool) -> None:
+    definition = {"image": "coreos/etcd:v3", "command": ["etcd", "--config-file=/etcd.yaml"], "network_mode": "host"}
+    container = Container("id", "kv-b-1", status, created=Created("coreos/etcd:v3"), labels=service("b"))
+    assert bool(check(definition, definition, container)) is is_refused
 
 
 @pytest.mark.parametrize("layout", ALONE)
