@@ -166,7 +166,7 @@ def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     console.run("backup -i shop.yaml --to backups")
     restore = "recover -i shop.yaml --confirm shop --restore $(dirname backups/*/manifest.json)"
 
-    console.run(f"{restore} --accept-loss", kill_after="docker stop")
+    console.run(f"{restore} --accept-loss", kill_after="StopService")
     console.run("abort -i shop.yaml --confirm shop")
     shop.wait_until_serving()
     shop.assert_whole()
