@@ -25,7 +25,7 @@ from bench import full_wal, sizes
 from bench.timed import PROJECT, Timed, timed
 from lab import LabError, binaries, wait
 
-MAX_RATIO, MAX_SLOWDOWN, MAX_BYTES = 3, 1.5, 300e6
+MAX_RATIO, MAX_SLOWDOWN, MAX_BYTES = 3, 1.2, 300e6
 CASES = ("large", "small-keys", "full-wal")
 SMALL_VALUE = b"v" * 32
 _ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.startswith("ETCD")}
@@ -92,22 +92,27 @@ def fill(programs: Path, directory: Path, keys: int, value: Callable[[int], byte
     if snapshot.exists():
         return
     shutil.rmtree(data, ignore_errors=True)
+    with serving(programs, directory, "--snapshot-count=500") as client:
+        write_keys(client, range(keys), value)
+        wait.until(lambda: len(list(data.glob("member/wal/*.wal"))) <= 5, "etcd has purged its WAL", 90)
+        run_etcdctl(programs, client, "snapshot", "save", str(snapshot)).check_returncode()
+
+
+def write_keys(client: str, numbers: range, value: Callable[[int], bytes]) -> None:
+    """Write the keys with these numbers to the etcd at an address."""
 
     def write(start: int) -> None:
         puts = b",".join(
             b'{"request_put":{"key":"%s","value":"%s"}}' % (base64.b64encode(sizes.key(n)), base64.b64encode(value(n)))
-            for n in range(start, min(keys, start + sizes.BATCH))
+            for n in numbers[start : start + sizes.BATCH]
         )
         with closing(http.client.HTTPConnection(client, timeout=60)) as connection:
             connection.request("POST", "/v3/kv/txn", b'{"success":[%s]}' % puts)
             if (response := connection.getresponse()).status != 200:
                 raise LabError(f"etcd refused a write: {response.read()!r}")
 
-    with _serving(programs, directory, "--snapshot-count=500") as client:
-        with ThreadPoolExecutor(3) as pool:
-            list(pool.map(write, range(0, keys, sizes.BATCH)))
-        wait.until(lambda: len(list(data.glob("member/wal/*.wal"))) <= 5, "etcd has purged its WAL", 90)
-        _run_etcdctl(programs, client, "snapshot", "save", str(snapshot)).check_returncode()
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(write, range(0, len(numbers), sizes.BATCH)))
 
 
 def fill_wal(programs: Path, directory: Path, segments: float) -> None:
@@ -115,15 +120,15 @@ def fill_wal(programs: Path, directory: Path, segments: float) -> None:
     if (done := directory / "done").exists():
         return
     shutil.rmtree(directory / "data", ignore_errors=True)
-    with _serving(programs, directory):
+    with serving(programs, directory):
         pass
     full_wal.extend(directory / "data/member/wal", segments)
-    with _serving(programs, directory):
+    with serving(programs, directory):
         done.touch()
 
 
 @contextmanager
-def _serving(programs: Path, directory: Path, *flags: str) -> Iterator[str]:
+def serving(programs: Path, directory: Path, *flags: str) -> Iterator[str]:
     """Run etcd on `data` in a directory, and yield its address once it has applied its WAL."""
     directory.mkdir(parents=True, exist_ok=True)
     client, peer = free_address(), free_address()
@@ -134,13 +139,13 @@ def _serving(programs: Path, directory: Path, *flags: str) -> Iterator[str]:
     ]  # fmt: skip
     with (directory / "etcd.log").open("wb") as log, subprocess.Popen(command, env=_ENVIRONMENT, stderr=log) as etcd:
         try:
-            wait.until(lambda: not _run_etcdctl(programs, client, "endpoint", "health").returncode, "etcd serves", 300)
+            wait.until(lambda: not run_etcdctl(programs, client, "endpoint", "health").returncode, "etcd serves", 300)
             yield client
         finally:
             etcd.terminate()
 
 
-def _run_etcdctl(programs: Path, client: str, *words: str) -> subprocess.CompletedProcess[bytes]:
+def run_etcdctl(programs: Path, client: str, *words: str) -> subprocess.CompletedProcess[bytes]:
     command = [str(programs / "etcdctl"), f"--endpoints={client}", *words]
     return subprocess.run(command, env=_ENVIRONMENT, capture_output=True, check=False, timeout=600)
 

@@ -1,4 +1,4 @@
-"""Compare `requorum get` and `requorum diff` with restoring a snapshot and asking etcd.
+"""Compare `requorum get` with restoring a snapshot and asking etcd, and `requorum diff` with inspecting both inputs.
 
 It needs no lab, but root for measuring the memory. It shares its data sets with `bench.inspection`.
 """
@@ -10,13 +10,15 @@ import math
 import shlex
 import shutil
 import sys
+import tempfile
 from pathlib import Path
 
 from bench import sizes
-from bench.inspection import MAX_BYTES, SMALL_VALUE, fill, free_address, print_row
+from bench.inspection import MAX_BYTES, SMALL_VALUE, fill, free_address, print_row, run_etcdctl, serving, write_keys
 from bench.timed import timed
 from lab import LabError, binaries
 
+MAX_DIFF_RATIO = 2
 _ASK_ETCD = """
 PATH=$1:$PATH snapshot=$2 data=$3 client=http://$4 peer=http://$5
 shift 5
@@ -43,9 +45,10 @@ def main() -> int:
     programs, directory = Path(binaries.directory(args.etcd)), args.directory.absolute()
     fill(programs, large := directory / args.size.name.replace(" ", ""), args.size.keys, sizes.value)
     fill(programs, small := directory / f"{args.small_keys}-small-keys", args.small_keys, lambda _: SMALL_VALUE)
+    write_later_snapshot(programs, large, args.size.keys)
     if not args.rounds:
         return 0
-    print("| Input | Command | Requorum / restore and etcdctl | Peak memory |\n| --- | --- | --- | --- |")
+    print("| Input | Command | Requorum / baseline | Peak memory |\n| --- | --- | --- | --- |")
     is_met, one_key = True, [sizes.key(1).decode()]
     for folder, limit in ((large, 1), (small, math.inf)):
         snapshot = folder / "snapshot.db"
@@ -54,11 +57,42 @@ def main() -> int:
         # etcd builds its answer in memory, and cannot send one of more than 2 GiB.
         everything = ["", "--prefix", *["--keys-only"] * (folder == large)]
         peaks = [peak, measure_get(programs, snapshot, everything, args.rounds)[1]]
-        alone = [["diff", str(snapshot), str(folder / "data")]]
-        alone += [["get", str(snapshot), "", "--prefix"]] * (folder == large)
-        peaks += [measure_alone(folder.name, words) for words in alone]
+        if folder == large:
+            peaks.append(measure_alone(folder.name, ["get", str(snapshot), "", "--prefix"]))
         is_met &= ratio <= limit and max(peaks) <= MAX_BYTES
+    for other, limit in (
+        (large / "data", MAX_DIFF_RATIO),
+        (large / "later.db", MAX_DIFF_RATIO),
+        (small / "data", math.inf),
+    ):
+        ratio, peak = measure_diff(other.with_name("snapshot.db"), other, args.rounds)
+        is_met &= ratio <= limit and peak <= MAX_BYTES
     return int(not is_met)
+
+
+def write_later_snapshot(programs: Path, directory: Path, keys: int) -> None:
+    """Write `later.db` unless it exists. Every tenth key has another value there than in `snapshot.db`."""
+    snapshot = directory / "later.db"
+    if snapshot.exists():
+        return
+    with tempfile.TemporaryDirectory(dir=directory) as work:
+        shutil.copytree(directory / "data", Path(work, "data"))
+        with serving(programs, Path(work)) as client:
+            write_keys(client, range(0, keys, 10), lambda number: sizes.value(number + 1))
+            run_etcdctl(programs, client, "snapshot", "save", str(snapshot)).check_returncode()
+
+
+def measure_diff(old: Path, new: Path, rounds: int) -> tuple[float, float]:
+    """Run `diff` in turns with `inspect` of each input. Print a row, and return the ratio and the memory."""
+    requorum = f"{shlex.quote(sys.executable)} -m requorum"
+    paths = ["bash", str(old), str(new)]
+    timed(["find", str(old), str(new), "-type", "f", "-exec", "cksum", "{}", "+"])  # fills the page cache
+    ours = []
+    reading = []
+    for _ in range(rounds):
+        ours.append(timed(["bash", "-c", f'{requorum} diff "$@" | grep -E "^(In all|No key)"', *paths]))
+        reading.append(timed(["bash", "-c", f'{requorum} inspect "$1" && {requorum} inspect "$2"', *paths]))
+    return print_row(f"{old.parent.name} | `diff` with {new.name}: {ours[0].output.strip()}", ours, reading)
 
 
 def measure_get(programs: Path, snapshot: Path, words: list[str], rounds: int) -> tuple[float, float]:

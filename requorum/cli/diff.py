@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from contextlib import ExitStack
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -15,7 +16,7 @@ from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_
 
 if TYPE_CHECKING:
     from requorum.salvage.reading.difference import Group
-    from requorum.salvage.reading.selection import Selection
+    from requorum.salvage.reading.pairing import Side
 
 SUMMARY = "list the keys that differ between two snapshots"
 USAGE = "%(prog)s OLD NEW [--prefix PREFIX] [--all] [options]"
@@ -56,21 +57,20 @@ def run(args: argparse.Namespace) -> int:
 def _diff(args: argparse.Namespace) -> int:
     from requorum.audit.text import plural
     from requorum.salvage.reading.difference import describe, find_differences
-    from requorum.salvage.reading.selection import Selection
+    from requorum.salvage.reading.pairing import Side
     from requorum.salvage.reading.source import open_source
 
-    prefix, identities, sides = os.fsencode(args.prefix), identities_of(args), dict[str, Selection]()
-    with showing_progress():
+    prefix = os.fsencode(args.prefix)
+    sides = {}
+    with showing_progress(), ExitStack() as files:
         for name, path in (("old", args.old), ("new", args.new)):
-            with open_source(path, identities) as source:
-                sides[name] = Selection(source, prefix, is_prefix=True, for_digests=True)
+            sides[name] = Side(files.enter_context(open_source(path, identities_of(args))), prefix)
         groups = find_differences(sides["old"], sides["new"], prefix, keep_all=args.all or args.json)
     heading = []
     for name, one in sides.items():
-        report_doubts(one)
-        heading.append(
-            f"{name}  {one.source.label}: {plural(len(one), 'key', grouped=True)} at revision {one.revision}"
-        )
+        report_doubts(one.source, one.keys)
+        keys = plural(one.key_count, "key", grouped=True)
+        heading.append(f"{name}  {one.source.label}: {keys} at revision {one.wal.committed_revision}")
     lines = chain(heading, describe(groups, show_all=args.all))
     write_bytes(f"{line}\n".encode(sys.stdout.encoding, "backslashreplace") for line in lines)
     is_damaged = any(one.source.damage for one in sides.values())
@@ -81,18 +81,18 @@ def _diff(args: argparse.Namespace) -> int:
     return TROUBLE if is_damaged else int(bool(groups))
 
 
-def _as_json(sides: dict[str, Selection], groups: list[Group]) -> Document:
+def _as_json(sides: dict[str, Side], groups: list[Group]) -> Document:
     from requorum.salvage.reading.difference import KINDS
     from requorum.salvage.reading.etcdctl_output import escape
 
     document: Document = {
         name: {
             "path": one.source.label,
-            "revision": one.revision,
-            "keys": len(one),
+            "revision": one.wal.committed_revision,
+            "keys": one.key_count,
             "damage": one.source.damage,
             "notes": one.source.notes,
-            "uncertain": [escape(key) for key, _ in one.uncertain],
+            "uncertain": [escape(key) for key in one.source.list_uncertain(one.keys)],
         }
         for name, one in sides.items()
     }

@@ -12,7 +12,8 @@ from requorum.cli.json_output import Document
 from requorum.cli.salvage import refuse
 
 if TYPE_CHECKING:
-    from requorum.salvage.reading.selection import Selection
+    from requorum.etcd.storage.mvcc import KeyRange
+    from requorum.salvage.reading.source import Source
 
 PATH_HELP = "a data directory, a database, a snapshot, a backup, or an archive of these"
 
@@ -23,15 +24,15 @@ def showing_progress() -> AbstractContextManager[None]:
     return ProgressDisplay(sys.stderr).running() if sys.stderr.isatty() else nullcontext()
 
 
-def report_doubts(found: Selection) -> None:
+def report_doubts(source: Source, keys: KeyRange) -> None:
     """Print what is damaged, left out or uncertain to standard error."""
     from requorum.salvage.reading.etcdctl_output import escape
 
-    for label, sentences in (("DAMAGED", found.source.damage), ("note", found.source.notes)):
+    for label, sentences in (("DAMAGED", source.damage), ("note", source.notes)):
         if sentences:
             warn(label, *sentences)
-    for key, reason in found.uncertain:
-        sys.stderr.write(f"uncertain {escape(key)}: {reason}\n")
+    for key in source.list_uncertain(keys):
+        sys.stderr.write(f"uncertain {escape(key)}: {source.uncertain[key]}\n")
 
 
 def run_guarded(read: Callable[[], int], document: Document) -> int | None:

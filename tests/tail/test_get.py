@@ -42,6 +42,9 @@ class Recording:
     old: dict = field(default_factory=dict)
     new: dict = field(default_factory=dict)
     deleted_at: int = 0
+    early_revision: int = 0
+    """A revision that every database has compacted."""
+    early: bytes = b""
 
 
 def write_randomly(member, rng, count):
@@ -80,6 +83,10 @@ def record(etcd, folder, seed):
         for lease in ("77", "78"):
             member.client(30).call("lease/grant", TTL="3600", ID=lease)
             put(member, {b"leased" + lease.encode(): b"x"}, lease=lease)
+        made.early_revision = put(member, {b"only-in-wal": b"\0\xff\n"})
+        made.early = ask(member, *ALL).stdout
+        member.client(30).call("kv/deleterange", key=b64(b"only-in-wal"))
+        write_randomly(member, rng, 30)
         ctl(member, "compact", "--physical", str(put(member, {b"live": b"one\x1b[2J\ntwo", b"same": b"x"}) - 9))
         write_randomly(member, rng, 40)
         made.old = everything(member)
@@ -99,7 +106,10 @@ def record(etcd, folder, seed):
         queries += [(os.fsdecode(b"\xff"), "--prefix"), ("live", "--keys-only", "--print-value-only")]
         queries += [("/app/1", "--prefix", one) for one in ("--keys-only", "--print-value-only", "--write-out=json")]
         queries += [(*ALL_JSON, "--keys-only"), (*ALL, "--count-only"), (*ALL_JSON, "--print-value-only"), ("",)]
-        revisions = (-1, compacted - 1, compacted, rng.randint(compacted, last), last, last + 1)
+        queries += [("/app/1", "/app/2/2"), ("z", "a"), ("live", ""), ("a", "b", "--prefix"), (*ALL, "--from-key")]
+        queries += [("leased", "--from-key"), ("", "--from-key"), (*ALL, "--hex"), (*ALL, "--hex", "--keys-only")]
+        queries += [(*ALL, "--limit=3"), (*ALL, "--limit=-1"), (*ALL_JSON, "--limit=3"), (*ALL_JSON, "--limit=999")]
+        revisions = (-1, compacted, rng.randint(compacted, last), last, last + 1)
         queries += [(*ALL_JSON, f"--rev={one}") for one in revisions]
         queries += [(*ALL, "--count-only", "-w", "fields")] * (etcd.version >= "3.5")
         made.answers, made.new = {words: ask(member, *words) for words in queries}, everything(member)
@@ -174,6 +184,22 @@ def test_a_deleted_key_is_read_at_the_revision_that_is_named(made, run, name):
     assert run("get", made.folder / name, "gone", "--rev", made.deleted_at - 1) == (0, b"gone\nhidden-value\n", "")
 
 
+def test_a_compacted_revision_is_read_from_the_wal(recordings, run):
+    for made in recordings:
+        at = f"--rev={made.early_revision}"
+        assert run("get", made.folder / "data", *ALL, at)[:2] == (0, made.early)
+        assert f"`--rev {made.early_revision}`" in run("get", made.folder / "data", "only-in-wal")[2]
+        assert run("get", made.folder / "data", "only-in-wal", at, "-w", "raw")[:2] == (0, b"\0\xff\n")
+        code, _, errors = run("get", made.folder / "new.db", *ALL, at)
+        assert code == 1
+        assert "etcdserver: mvcc: required revision has been compacted" in errors
+
+
+def test_raw_output_needs_exactly_one_key(made, run):
+    assert run("get", made.folder / "new.db", "gone", "-w", "raw")[:2] == (1, b"")
+    assert run("get", made.folder / "new.db", *ALL, "-w", "raw")[:2] == (4, b"")
+
+
 @pytest.mark.parametrize(("name", "database"), [("data", "member/snap/db"), ("", "new.db")])
 def test_keys_are_read_without_meta_pages(recordings, run, tmp_path, name, database):
     for made in recordings:
@@ -214,6 +240,11 @@ def test_only_committed_writes_are_included(etcds, run, tmp_path):
             code, out, errors = run("get", path, "k")
             assert (code, out) == (0, b"k\ncommitted\n")
             assert "Left out: 1 write in the WAL" in errors
+            assert "these keys" not in run("get", path, "other")[2]
+            revision = re.search(r"these keys: k .*`--rev (\d+)`", errors)[1]
+            code, out, doubt = run("get", path, "k", "--rev", revision)
+            assert (code, out) == (0, b"k\nnever-acknowledged\n")
+            assert "may or may not have committed" in doubt
         assert "newest of 3 copies" in errors
 
 
@@ -229,6 +260,7 @@ def test_writes_that_the_model_cannot_apply_are_counted(made, run, monkeypatch):
     _, out, errors = run("get", made.folder / "data", "gone", "-w", "json")
     answer = json.loads(out)
     assert "kvs" not in answer
+    assert "may change these keys: gone " in errors
     assert re.search(rf"Left out: \d+ writes .* after revision {answer['header']['revision']}\.", errors)
     assert run("get", made.folder / "new.db", "gone", "--rev", answer["header"]["revision"] + 1)[1].startswith(b"gone")
 
@@ -259,14 +291,15 @@ def test_wrong_input_is_refused(recordings, made, run, tmp_path):
     assert (code, out, "different clusters" in errors) == (4, b"", True)
 
 
-def test_the_revisions_of_one_copy_are_not_claimed_for_all(made, run, tmp_path):
-    for name in ("old.db", "new.db"):
-        shutil.copy(made.folder / name, tmp_path)
-    revision = made.old["header"]["revision"]
-    assert run("get", tmp_path / "old.db", "live", "--rev", revision)[0] == 0
-    code, _, errors = run("get", tmp_path, "live", "--rev", revision)
-    assert code == 1
-    assert re.search(r"new\.db was read.* The copy that was read has the revisions", errors)
+@pytest.mark.parametrize("names", [("old.db", "new.db"), ("data",), ("data", "new.db")])
+def test_every_range_of_history_is_reached(made, run, tmp_path, names):
+    subprocess.run(["cp", "-r", *names, tmp_path], cwd=made.folder, check=True)
+    with start("history", tmp_path, "--json", stdout=subprocess.PIPE) as process:
+        ranges = json.loads(process.communicate()[0])["ranges"]
+    for revision in (part[end] for part in ranges for end in ("first", "last")):
+        assert run("get", tmp_path, "live", "--rev", revision)[0] == 0
+    old = run("get", tmp_path, *ALL, "--rev", made.old["header"]["revision"])
+    assert old[:2] == run("get", made.folder / "old.db", *ALL)[:2]
 
 
 def test_advice_about_a_second_path_names_the_command_that_takes_one(etcds, made, run, tmp_path):

@@ -12,7 +12,8 @@ import pytest
 
 from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
-from requorum.facts.state.transactions import Pair, find_ended_leases, prefix_end, read_range
+from requorum.etcd.storage.key_order import prefix_end
+from requorum.facts.state.transactions import Pair, find_ended_leases, read_range
 from requorum.procedures.undelete.changes import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.remote import Remote, RemoteError
 from tests.tail.members import FakeRemote

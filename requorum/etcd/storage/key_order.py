@@ -33,3 +33,9 @@ class KeyOrder:
         found.sort()
         # A key that was deleted and created again can be listed twice.
         return [name for at, name in enumerate(found) if not at or name != found[at - 1]]
+
+
+def prefix_end(prefix: bytes) -> bytes:
+    """Return the first key after all that have a prefix; empty if there is none."""
+    stem = prefix.rstrip(b"\xff")
+    return stem and stem[:-1] + bytes([stem[-1] + 1])

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
 
-_PROTOBUF, _ENCRYPTED = b"k8s\0", b"k8s:enc:"
+PROTOBUF, ENCRYPTED = b"k8s\0", b"k8s:enc:"
 _DIGEST = 8
 _RAW, _METADATA, _DELETION_TIMESTAMP = 2, 1, 9  # in runtime.Unknown, in every object, and in ObjectMeta
 _NAMESPACES, _DEFINITIONS = b"namespaces", b"apiextensions.k8s.io/customresourcedefinitions"
@@ -47,14 +47,14 @@ class StoredObject:
 def read_object(value: bytes) -> StoredObject | None:
     """Decode an object in protobuf or JSON. Return None for anything else, such as an encrypted value."""
     try:
-        return _from_protobuf(value) if value.startswith(_PROTOBUF) else _from_json(value)
+        return _from_protobuf(value) if value.startswith(PROTOBUF) else _from_json(value)
     except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None
 
 
 def _from_protobuf(value: bytes) -> StoredObject:
     """Decode by the field numbers of ObjectMeta, OwnerReference, ServiceSpec and PersistentVolumeClaimSpec."""
-    envelope = parse(value[len(_PROTOBUF) :])
+    envelope = parse(value[len(PROTOBUF) :])
     kind, body = parse(envelope.bytes(1)).bytes(2), parse(envelope.bytes(_RAW))
     metadata = parse(body.bytes(_METADATA))
     service, claim = (parse(body.bytes(2) if kind == one else b"") for one in (b"Service", b"PersistentVolumeClaim"))
@@ -115,8 +115,8 @@ class Links:
 def read_metadata(value: bytes) -> tuple[Links | None, bool]:
     """Return an object's links, and whether it has a `deletionTimestamp`. Other values have no links."""
     try:
-        if value.startswith(_PROTOBUF):
-            found = parse(parse(parse(value[len(_PROTOBUF) :]).bytes(_RAW)).bytes(_METADATA))
+        if value.startswith(PROTOBUF):
+            found = parse(parse(parse(value[len(PROTOBUF) :]).bytes(_RAW)).bytes(_METADATA))
             owners = [(one.bytes(4), bool(one.number(6))) for one in map(parse, found.repeated.get(13, ()))]
             return _links(found.bytes(5), owners), _DELETION_TIMESTAMP in found.repeated
         if value.startswith(b"{") and b'"metadata"' in value:
@@ -126,7 +126,7 @@ def read_metadata(value: bytes) -> tuple[Links | None, bool]:
             return _links(metadata.get("uid", "").encode(), owners), bool(metadata.get("deletionTimestamp"))
     except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None, False
-    return Links() if value.startswith(_ENCRYPTED) else None, False
+    return Links() if value.startswith(ENCRYPTED) else None, False
 
 
 def _links(uid: bytes, owners: list[tuple[bytes, bool]]) -> Links | None:

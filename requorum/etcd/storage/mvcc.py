@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.key_order import KeyOrder
+from requorum.etcd.storage.key_order import KeyOrder, prefix_end
 from requorum.etcd.storage.requests import (
     Auth,
     Compact,
@@ -197,6 +197,11 @@ class KeyRange:
 
     key: bytes
     end: bytes
+
+    @classmethod
+    def of_prefix(cls, prefix: bytes) -> KeyRange:
+        """Return the range that etcd's client requests for a prefix. It never includes the empty key."""
+        return cls(prefix or b"\0", prefix_end(prefix) or b"\0")
 
     def __contains__(self, found: bytes) -> bool:
         if not self.end:

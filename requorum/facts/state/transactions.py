@@ -116,12 +116,6 @@ def find_ended_leases(remote: Remote, leases: Collection[int]) -> set[int]:
     return wanted - {int(line, 16) for line in result.stdout.splitlines() if " " not in line}
 
 
-def prefix_end(prefix: bytes) -> bytes:
-    """Return the first key after all that have a prefix; empty if there is none."""
-    stem = prefix.rstrip(b"\xff")
-    return stem and stem[:-1] + bytes([stem[-1] + 1])
-
-
 def _quoted(text: bytes) -> str:
     return f'"{text.decode("latin-1").translate(_ESCAPES)}"'
 

@@ -13,7 +13,8 @@ from functools import partial
 
 from requorum.changes import Change
 from requorum.engine.run import Run
-from requorum.facts.state.transactions import prefix_end, read_range
+from requorum.etcd.storage.key_order import prefix_end
+from requorum.facts.state.transactions import read_range
 from requorum.platforms.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
 from requorum.platforms.kubernetes.facts import (
     API,

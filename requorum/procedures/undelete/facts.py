@@ -14,11 +14,12 @@ from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.engine.comparisons.hashes import page_bounds
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Replayed, Snapshot
+from requorum.etcd.storage.key_order import prefix_end
 from requorum.etcd.storage.kubernetes_namespaces import is_needed
 from requorum.etcd.storage.kubernetes_order import ROOTS
 from requorum.facts.host import HostFacts
 from requorum.facts.state.key_pages import page_bytes
-from requorum.facts.state.transactions import Pair, prefix_end, read_range
+from requorum.facts.state.transactions import Pair, read_range
 from requorum.problems import Problem
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import RemoteError, harmless

@@ -7,12 +7,10 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import groupby, islice
-from operator import itemgetter
+from itertools import islice
 
-from requorum import progress
 from requorum.salvage.reading.etcdctl_output import escape
-from requorum.salvage.reading.selection import Selection
+from requorum.salvage.reading.pairing import Side, compare
 
 KINDS = {"-": "removed", "~": "changed", "+": "added"}
 _LINES = 18
@@ -31,10 +29,10 @@ class Group:
     """The first keys for each sign, or all of them. They are escaped."""
 
 
-def find_differences(old: Selection, new: Selection, prefix: bytes, *, keep_all: bool) -> list[Group]:
+def find_differences(old: Side, new: Side, prefix: bytes, *, keep_all: bool) -> list[Group]:
     """Return the keys that differ, grouped by prefix and in etcd's order."""
     groups: dict[bytes, Group] = {}
-    for sign, key in _compare(old, new):
+    for sign, key in compare(old, new):
         found = _DIRECTORIES[bool(prefix)].match(key, len(prefix))
         name = key[: found.end()] if found else prefix
         if name not in groups:
@@ -45,17 +43,6 @@ def find_differences(old: Selection, new: Selection, prefix: bytes, *, keep_all:
         if keep_all or group.counts[sign] <= _LINES:
             group.keys[sign].append(escape(key))
     return [groups[name] for name in sorted(groups)]
-
-
-def _compare(old: Selection, new: Selection) -> Iterator[tuple[str, bytes]]:
-    removed = ((key, "-", digest) for key, digest in old.digests())
-    added = ((key, "+", digest) for key, digest in new.digests())
-    with progress.task("Compare the keys", total=len(old) + len(new), unit="keys") as task:
-        for key, sides in groupby(heapq.merge(removed, added), itemgetter(0)):
-            (_, sign, digest), *other = sides
-            task.advance(1 + len(other))
-            if not other or other[0][2] != digest:
-                yield "~" if other else sign, key
 
 
 def describe(groups: list[Group], *, show_all: bool) -> Iterator[str]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
+from requorum.backups.key_store import KeyValue
 from requorum.parsing.utf8 import printable
 from requorum.salvage.reading.selection import Selection
 
@@ -16,24 +17,37 @@ def escape(data: bytes) -> str:
     return text if text.isprintable() else printable(text)
 
 
-def write_simple(found: Selection, *, with_keys: bool, with_values: bool, terminal: str = "") -> Iterator[bytes]:
+def for_terminal(value: bytes, encoding: str) -> bytes:
+    """Return a value with everything escaped but its newlines."""
+    return "\n".join(map(escape, value.split(b"\n"))).encode(encoding, "backslashreplace")
+
+
+def _as_hex(data: bytes) -> bytes:
+    return f" {data.hex(' ')}".replace(" ", "\\x").encode() if data else b""
+
+
+def write_simple(
+    pairs: Iterable[KeyValue], *, with_keys: bool, with_values: bool, as_hex: bool, terminal: str
+) -> Iterator[bytes]:
     """Yield a line for each key and each value. `terminal` is the encoding of the terminal, if they go to one."""
-    for one in found.key_values():
-        lines = [one.key] if with_keys else []
-        value = one.value if with_values else b""
-        if terminal:
-            lines = [escape(line).encode(terminal, "backslashreplace") for line in (*lines, *value.split(b"\n"))]
-        else:
-            lines.append(value)
-        yield b"\n".join(lines) + b"\n"
+    for pair in pairs:
+        key = pair.key
+        value = pair.value if with_values else b""
+        if as_hex:
+            key = _as_hex(key)
+            value = _as_hex(value)
+        elif terminal:
+            key = escape(key).encode(terminal, "backslashreplace")
+            value = for_terminal(value, terminal)
+        yield b"%b\n%b\n" % (key, value) if with_keys else value + b"\n"
 
 
-def write_json(found: Selection, *, with_values: bool) -> Iterator[bytes]:
+def write_json(found: Selection, limit: int | None, *, with_values: bool) -> Iterator[bytes]:
     """Yield the parts of one line of JSON. As in Go, a field is omitted if it is zero or empty."""
     source = found.source
     ids = {"cluster_id": source.cluster_id, "member_id": source.member_id}
     yield b'{"header":' + _encode({**ids, "revision": found.revision, "raft_term": source.term})
-    for number, one in enumerate(found.key_values()):
+    for number, one in enumerate(found.key_values(limit)):
         fields: dict[str, int | str] = {
             "key": b64encode(one.key).decode(),
             "create_revision": one.create_revision,
@@ -43,7 +57,8 @@ def write_json(found: Selection, *, with_values: bool) -> Iterator[bytes]:
             "lease": one.lease,
         }
         yield (b"," if number else b',"kvs":[') + _encode(fields)
-    yield b'],"count":%d}\n' % len(found) if found else b"}\n"
+    more = b',"more":true' if limit and limit < len(found) else b""
+    yield b']%b,"count":%d}\n' % (more, len(found)) if found else b"}\n"
 
 
 def write_count(found: Selection) -> Iterator[bytes]:

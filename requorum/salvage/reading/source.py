@@ -1,6 +1,6 @@
 """Choose the database and the WAL entries from which the keys in a path are read.
 
-Invariant: the entries are known to be committed. Whatever is damaged, guessed or left out is reported with the source.
+Invariant: the entries up to `commit` are known to be committed. Whatever is damaged, guessed or left out is reported.
 """
 
 from __future__ import annotations
@@ -15,10 +15,12 @@ from requorum.backups.database_file import FileImage
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
+from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.requests import possible_writes, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.salvage.advice import PathAdvice
 from requorum.salvage.input_files import refusal
-from requorum.salvage.inputs import open_inputs
+from requorum.salvage.inputs import Input, open_inputs
 from requorum.salvage.inspection.comparison import Comparison, compare
 from requorum.salvage.inspection.member import Inspection, inspect_input
 
@@ -33,14 +35,22 @@ class Source:
     term: int
     """Like the IDs, this is 0 if the files do not record it."""
     version: str
+    inputs: Sequence[Input]
+    advice: PathAdvice
+    commit: int
     image: FileImage | None = None
     """None if the entries begin with the first one of an empty cluster."""
     entries: Stretch = field(default_factory=Stretch)
     is_rescued: bool = False
+    may_have_more_revisions: bool = True
+    """The inputs may have another base, from which other revisions can be reached."""
     damage: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     uncertain: dict[bytes, str] = field(default_factory=dict)
     """The reason for each key whose value or absence is in doubt."""
+
+    def list_uncertain(self, keys: KeyRange) -> list[bytes]:
+        return sorted(key for key in self.uncertain if key in keys)
 
 
 @contextmanager
@@ -55,23 +65,29 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
         newest = max(comparison.newest or found, key=lambda one: (_is_usable(one), not one.damage, one.applied))
         commit = _find_commit(newest, next(group for group in comparison.histories if newest in group))
         source = Source(
-            newest.source.label, newest.cluster_id, newest.member_id, newest.last[0], newest.database.etcd_version
+            label=newest.source.label,
+            cluster_id=newest.cluster_id,
+            member_id=newest.member_id,
+            term=newest.last[0],
+            version=newest.database.etcd_version,
+            inputs=inputs,
+            advice=_advice_for(path),
+            commit=commit,
         )
         for one in found:
             source.damage += (f"{one.source.label}: {sentence}" for sentence in one.damage)
             source.notes += one.notes if one is newest and one.may_have_lost_keys else one.source.notes
         if _is_usable(newest):
-            source.image, entries = newest.database.image, _find_continuation(newest)
+            source.image = newest.database.image
+            source.entries = _find_continuation(newest)
+            source.may_have_more_revisions = len(found) > 1 or any(part.needs_no_base for part in newest.stretches)
             if len(found) > 1:
                 doubt = "" if comparison.is_shared else " They are not known to be from one cluster."
                 source.notes.append(f"{source.label} was read, as the newest of {len(found)} copies.{doubt}")
         else:
-            entries = _salvage(source, path, found, files)
-        source.entries = entries.between(0, commit)
+            source.entries = _salvage(source, found, files)
         if source.is_rescued:
             _doubt_uncommitted(source, newest, commit)
-        elif left_out := describe_writes(entries.between(commit + 1, newest.last[1])):
-            source.notes.append(f"Left out: {left_out} in the WAL that the cluster may or may not have committed.")
         yield source
 
 
@@ -120,16 +136,19 @@ def _find_commit(newest: Inspection, members: Sequence[Inspection]) -> int:
     return max([commit, *shared[:1]])
 
 
-def _salvage(source: Source, path: Path, found: Sequence[Inspection], files: ExitStack) -> Stretch:
-    """Give the source the database that `requorum salvage` would choose or rescue. Return the entries after it."""
-    from requorum.salvage.advice import PathAdvice  # Intact files do not need these slow imports.
-    from requorum.salvage.rebuild import open_sources
-    from requorum.salvage.sources import find_writer
-
+def _advice_for(path: Path) -> PathAdvice:
     advice = PathAdvice([str(path), "-o", "salvaged.db"])
     advice.naming = "as another path of `requorum salvage`"  # A source has only one path.
     advice.without_data = "Give another member's data directory, or a snapshot or backup."
-    sources = files.enter_context(open_sources([one.source for one in found], advice))
+    return advice
+
+
+def _salvage(source: Source, found: Sequence[Inspection], files: ExitStack) -> Stretch:
+    """Give the source the database that `requorum salvage` would choose or rescue. Return the entries after it."""
+    from requorum.salvage.rebuild import open_sources  # Intact files do not need these slow imports.
+    from requorum.salvage.sources import find_writer
+
+    sources = files.enter_context(open_sources(source.inputs, source.advice))
     has_lost_keys = any(one.may_have_lost_keys and one.damage for one in found)
     chosen = sources.write_base(sources.rescue() if has_lost_keys else sources.choose(None))
     if chosen.base:

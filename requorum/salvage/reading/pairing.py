@@ -1,0 +1,161 @@
+"""Find the keys whose values differ between two sources, in bounded memory.
+
+Two copies of a cluster share most of their records. Both databases are therefore read side by side, in the order of their
+revisions. If the newest record of a key is one that both have, its value is never decoded.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import sqlite3
+from array import array
+from collections.abc import Iterator
+from contextlib import closing
+
+from requorum import progress
+from requorum.etcd.storage.backend import find_buckets, user_key
+from requorum.etcd.storage.bolt_pages import HEAD, Item, Page, newest_meta
+from requorum.etcd.storage.bolt_reader import leaves, page_at
+from requorum.etcd.storage.mvcc import KeyRange
+from requorum.etcd.storage.protobuf import parse
+from requorum.salvage.reading.source import Source
+from requorum.salvage.reading.wal_changes import WalChanges
+
+# A record's place is one number, which grows with its revision. From the highest bits down, it has the count of the earlier
+# leaves, the index in its leaf, and two flags. A record of the WAL has `_IN_WAL` and its own count instead of the first two.
+_HAS_VALUE = 1
+_IS_SHARED = 2
+_NEXT_RECORD = 4
+_NEXT_LEAF = _NEXT_RECORD << 16
+_IN_WAL = 1 << 60
+_NOWHERE = 0
+
+_PUT_NAME_BYTES = 17
+"""The length of the revision under which a value is stored. That of a deletion is longer."""
+_DIGEST_BYTES = 16
+_VALUE_FIELD = 5
+_Record = tuple[bytes, bytes, int]
+"""The revision under which it is stored, its content and its place."""
+_END: _Record = (b"\xff", b"", _NOWHERE)
+
+
+class Side:
+    """One of the two sources. `key_count` and `wal` are complete once `compare` has ended."""
+
+    def __init__(self, source: Source, prefix: bytes) -> None:
+        self.source = source
+        self.prefix = prefix
+        self.keys = KeyRange.of_prefix(prefix)
+        self.wal = WalChanges(source, self.keys)
+        self.key_count = 0
+        self._meta = newest_meta(source.image[:HEAD]) if source.image else None
+        self._pages = array("Q")
+        """The page of each leaf that was read."""
+        self._last_page = -1
+        self._last_items: list[Item] = []
+        self._wal_digests = bytearray()
+
+    @property
+    def size(self) -> int:
+        return self._meta.pages * self._meta.page_size if self._meta else 0
+
+    def read_database(self, task: progress.Task) -> Iterator[_Record]:
+        """Yield the records in the order of their revisions. Some without the prefix may be among them."""
+        image = self.source.image
+        if image is None or self._meta is None:
+            return
+        for leaf in leaves(image, self._meta, find_buckets(image, self._meta)[b"key"]):
+            task.advance(len(leaf.data))
+            if self.prefix in leaf.data:
+                place = len(self._pages) * _NEXT_LEAF
+                self._pages.append(leaf.id)
+                for _, name, record in self._load(leaf):
+                    yield name, record, place + _HAS_VALUE * (len(name) == _PUT_NAME_BYTES)
+                    place += _NEXT_RECORD
+
+    def read_wal(self) -> Iterator[tuple[bytes, int]]:
+        """Yield the key and the place of each change."""
+        for number, change in enumerate(self.wal):
+            self._wal_digests += _digest(parse(change.record).bytes(_VALUE_FIELD))
+            yield change.key, _IN_WAL + number * _NEXT_RECORD + _HAS_VALUE * bool(change.record)
+
+    def value_at(self, place: int) -> bytes:
+        """Return the value of a record in the database."""
+        leaf, rest = divmod(place, _NEXT_LEAF)
+        if self._pages[leaf] != self._last_page and self.source.image and self._meta:
+            self._load(page_at(self.source.image, self._meta, self._pages[leaf]))
+        _, _, record = self._last_items[rest // _NEXT_RECORD]
+        return parse(record).bytes(_VALUE_FIELD)
+
+    def digest_at(self, place: int) -> bytes:
+        if place < _IN_WAL:
+            return _digest(self.value_at(place))
+        start = (place - _IN_WAL) // _NEXT_RECORD * _DIGEST_BYTES
+        return bytes(self._wal_digests[start : start + _DIGEST_BYTES])
+
+    def _load(self, leaf: Page) -> list[Item]:
+        """Return a leaf's items and keep them. An inline leaf has no page to read it from, but it is the only one."""
+        self._last_page = leaf.id
+        self._last_items = leaf.items()
+        return self._last_items
+
+
+def _digest(value: bytes) -> bytes:
+    return hashlib.blake2b(value, digest_size=_DIGEST_BYTES).digest()
+
+
+def compare(old: Side, new: Side) -> Iterator[tuple[str, bytes]]:
+    """Yield `-`, `~` or `+` with each key that differs, in etcd's order. Raises DataError and OSError."""
+    try:
+        with closing(sqlite3.connect("")) as sql:  # SQLite unlinks this file as soon as it has opened it.
+            sql.executescript("PRAGMA journal_mode = OFF; CREATE TABLE records (key, old, new)")
+            sql.executemany("INSERT INTO records VALUES (?, ?, ?)", _pair_records(old, new))
+            sql.executemany(f"INSERT INTO records VALUES (?, ?, {_NOWHERE})", old.read_wal())
+            sql.executemany(f"INSERT INTO records VALUES (?, {_NOWHERE}, ?)", new.read_wal())
+            with progress.task("Compare the keys", unit="keys") as task:
+                newest = sql.execute("SELECT key, max(old), max(new) FROM records GROUP BY key ORDER BY key")
+                for key, old_place, new_place in newest:
+                    old.key_count += old_place & _HAS_VALUE
+                    new.key_count += new_place & _HAS_VALUE
+                    if not old_place & new_place & _IS_SHARED:
+                        task.advance(1)
+                        if sign := _judge(old, old_place, new, new_place):
+                            yield sign, key
+    except sqlite3.OperationalError as error:
+        raise OSError(f"the index of the keys cannot be kept in TMPDIR or /var/tmp: {error}") from None
+
+
+def _pair_records(old: Side, new: Side) -> Iterator[tuple[bytes, int, int]]:
+    """Yield the key of each record, with its place on both sides."""
+    with progress.task("Find the keys", total=old.size + new.size) as task:
+        old_records = old.read_database(task)
+        new_records = new.read_database(task)
+        old_name, old_record, old_place = next(old_records, _END)
+        new_name, new_record, new_place = next(new_records, _END)
+        while min(old_name, new_name) != _END[0]:
+            if old_name == new_name and old_record == new_record:
+                row = user_key(old_record), old_place | _IS_SHARED, new_place | _IS_SHARED
+                old_name, old_record, old_place = next(old_records, _END)
+                new_name, new_record, new_place = next(new_records, _END)
+            elif old_name <= new_name:
+                row = user_key(old_record), old_place, _NOWHERE
+                old_name, old_record, old_place = next(old_records, _END)
+            else:
+                row = user_key(new_record), _NOWHERE, new_place
+                new_name, new_record, new_place = next(new_records, _END)
+            key = row[0]
+            if key and key.startswith(old.prefix):  # No client sees the empty key, which a bump leaves.
+                yield row
+
+
+def _judge(old: Side, old_place: int, new: Side, new_place: int) -> str:
+    """Return the sign of a key, given its newest record on each side; empty if it is the same."""
+    if not old_place & _HAS_VALUE:
+        return "+" if new_place & _HAS_VALUE else ""
+    if not new_place & _HAS_VALUE:
+        return "-"
+    if (old_place | new_place) & _IN_WAL:
+        is_same = old.digest_at(old_place) == new.digest_at(new_place)
+    else:
+        is_same = old.value_at(old_place) == new.value_at(new_place)
+    return "" if is_same else "~"
