@@ -20,6 +20,7 @@ from requorum.api import (
     Roles,
     action,
     note,
+    note_each,
     operations,
     postcondition,
     precondition,
@@ -158,6 +159,8 @@ def test_disarm_nospace(host: Host, cluster: Cluster) -> None:
     ):
         wait_until_writable(host.etcd)
         note("The cluster accepts writes again.", topic="" if host.facts.api.is_healthy else "writable")
+    with postcondition("the task that keeps the quota from filling again is listed"):
+        note_each([repair.describe_largest_keys(host.name, cluster.backup)], topic="manual-task")
 
 
 @step(58.7, "Restart the member with the new quota", on=quota_other_members, when=FROM_SURVIVOR)

@@ -8,20 +8,21 @@ import re
 import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO, Literal, NamedTuple
 
 from requorum import progress
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.backups.key_store import SnapshotStore
+from requorum.backups.key_store import SnapshotStore, Verified, explaining_disk_errors
 from requorum.etcd.storage.backend import Db, find_buckets, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, Item, has_both_metas, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.key_sizes import SizeTable
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.store_check import BrokenHistoryError
-from requorum.etcd.storage.usage import Usage, estimate_usage
+from requorum.etcd.storage.usage import Space, Usage, compute_usage
 
 NO_META = "Both meta pages of the database are unreadable."
 _CHUNK = 4 << 20
@@ -69,6 +70,9 @@ class Database:
     store: SnapshotStore | None = None
     etcd_version: str = ""
     usage: Usage | None = None
+    space: Space | None = None
+    counted_keys: int | None = None
+    """The number of live keys, if the check could count them without an index."""
     sha256: str = ""
     has_checksum: bool = False
     damage: str = ""
@@ -95,7 +99,8 @@ class Database:
         if self.damage or not (self.image and self.store):
             return
         yield from self.flaws
-        db, keys = self.store.db, self.usage.keys if self.usage else self.store.key_count
+        db = self.store.db
+        keys = self.store.key_count if self.counted_keys is None else self.counted_keys
         free = FreePages(self.image, db, self.used_pages)
         # etcd writes to free pages while it sends a snapshot, and repeats an interrupted commit from its WAL.
         is_behind = not self.has_checksum and free.revision > db.revision + unapplied_writes
@@ -126,10 +131,13 @@ class Database:
         return self.damage or next((one.sentence for one in findings if one.starts and one.may_have_lost_keys), "")
 
 
-def inspect_database(file: BinaryIO, *, is_member: bool, for_restore: bool = False) -> Database:
+def inspect_database(
+    file: BinaryIO, *, is_member: bool, for_restore: bool = False, with_usage: bool = True
+) -> Database:
     """Check every page and record, and a snapshot's checksum meanwhile. Raises OSError.
 
-    With `for_restore`, the result has `sha256` and an index of the keys. Otherwise it has `usage`.
+    With `for_restore`, the result has `sha256` and an index of the keys. Otherwise it has `usage` and `space`,
+    unless `with_usage` is turned off to save time.
     """
     size, image = os.fstat(file.fileno()).st_size, FileImage(file)
     found = Database(image, size, has_checksum=not is_member and has_checksum(image, size))
@@ -147,7 +155,7 @@ def inspect_database(file: BinaryIO, *, is_member: bool, for_restore: bool = Fal
             found.store = store = SnapshotStore(image)
             found.etcd_version = store.etcd_version
             if size >= needed:
-                _check_contents(found, store, for_restore=for_restore)
+                _check_contents(found, store, for_restore=for_restore, with_usage=with_usage)
         except BrokenHistoryError as error:
             found.damage, found.starts = f"The database has stale or misplaced pages: {error}.", "unsafe"
         except DataError as error:
@@ -169,13 +177,33 @@ def inspect_database(file: BinaryIO, *, is_member: bool, for_restore: bool = Fal
     return found
 
 
-def _check_contents(found: Database, store: SnapshotStore, *, for_restore: bool) -> None:
-    pages, records = store.verify(with_index=for_restore)
-    found.used_pages, found.begins_late = pages.used, records.begins_late
-    if not for_restore:
-        found.usage = estimate_usage(records.sizes or store.sizes())
+def _measure(database: Database, store: SnapshotStore) -> Verified:
+    """Verify a store, and record what fills it."""
+    page_size = store.db.page_size
+    with explaining_disk_errors(), closing(SizeTable()) as sizes:
+        verified = store.verify(with_index=False, sizes=sizes)
+        sizes.finish()
+        keys = sizes.by_key(verified.records.followed_keys)
+        usage = compute_usage(keys, sizes.live_sizes(), page_size, verified.other_pages)
+    in_use = verified.pages.used.count(1) * page_size
+    # Live and old records share pages, so those are divided in proportion.
+    history = round((in_use - verified.other_pages * page_size) * usage.history_share)
+    database.space = Space(live=in_use - history, history=history, free=database.size - in_use)
+    database.usage = usage
+    database.counted_keys = usage.keys
+    return verified
+
+
+def _check_contents(found: Database, store: SnapshotStore, *, for_restore: bool, with_usage: bool) -> None:
+    if with_usage and not for_restore:
+        verified = _measure(found, store)
+    else:
+        verified = store.verify(with_index=for_restore)
+        found.counted_keys = verified.records.count_keys()
+    found.used_pages = verified.pages.used
+    found.begins_late = verified.records.begins_late
     try:
-        pages.check_freelist()
+        verified.pages.check_freelist()
     except DataError as error:
         found.flaws.append(Finding(f"The list of free pages is damaged: {error}.", "no"))
 

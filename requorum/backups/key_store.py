@@ -21,6 +21,7 @@ from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, Page, new
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.key_sizes import SizeTable
 from requorum.etcd.storage.patroni import MEMBERS, PatroniCluster, PatroniFinder
 from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.store_check import RecordCheck, check_items
@@ -61,6 +62,15 @@ class _Index:
     last_record: int
 
 
+class Verified(NamedTuple):
+    """The finished checks of a database."""
+
+    pages: PageCheck
+    records: RecordCheck
+    other_pages: int
+    """The number of pages in use outside the bucket `key`."""
+
+
 def with_bump_record(live_hash: int, revision: int) -> int:
     """Return the hash of a store that was bumped to a revision: a compacted store, followed by one empty record."""
     return crc32c(revision.to_bytes(8, "big") + b"_" + bytes(8), live_hash)
@@ -80,13 +90,15 @@ class SnapshotStore:
         # A cached method would be a reference cycle, and would keep the index until the next garbage collection.
         self._items_of = lru_cache(maxsize=8)(partial(_read_items, image, self._meta, self._buckets[_KEYS]))
 
-    def verify(self, *, with_index: bool) -> tuple[PageCheck, RecordCheck]:
+    def verify(self, *, with_index: bool, sizes: SizeTable | None = None) -> Verified:
         """Check every page and record. The index of the keys, which most methods need, can be built in the same pass."""
         finished = int.from_bytes(self._find(b"meta", b"finishedCompactRev")[:8], "big")
-        pages, records = PageCheck(self._image, self._meta), RecordCheck(self.db.compact_revision, finished)
+        pages = PageCheck(self._image, self._meta)
+        records = RecordCheck(self.db.compact_revision, finished, sizes)
         check_items(b"", pages.items(Bucket(self._meta.root, None)))
         for name in self._buckets:
             check_items(name, pages.items(self._buckets[name]) if name != _KEYS else ())
+        other_pages = pages.used.count(1)
 
         def checked(task: progress.Task) -> Iterator[tuple[Page, list[Item]]]:
             done = 0
@@ -102,7 +114,7 @@ class SnapshotStore:
                 self._index = self._build_index(checked(task))
             else:
                 deque(checked(task), maxlen=0)
-        return pages, records
+        return Verified(pages, records, other_pages)
 
     def contents(self) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
         return read_buckets(self._image)
@@ -279,8 +291,14 @@ class KeyIndex:
 
     @contextmanager
     def _using(self) -> Iterator[None]:
-        try:
-            with self._lock:
-                yield
-        except sqlite3.OperationalError as error:
-            raise OSError(f"the index of its keys cannot be kept in TMPDIR or /var/tmp: {error}") from None
+        with self._lock, explaining_disk_errors():
+            yield
+
+
+@contextmanager
+def explaining_disk_errors() -> Iterator[None]:
+    """Raise OSError if SQLite cannot write its temporary file."""
+    try:
+        yield
+    except sqlite3.OperationalError as error:
+        raise OSError(f"the index of its keys cannot be kept in TMPDIR or /var/tmp: {error}") from None

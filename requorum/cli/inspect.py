@@ -71,7 +71,7 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
     with open_inputs(paths, identities) as sources, ExitStack() as files:
         for source in sources:  # also after an error, which a changing file explains better
             files.callback(source.require_unchanged)
-        found = [inspect_input(source, files) for source in sources]
+        found = [inspect_input(source, files, with_usage=True) for source in sources]
         comparison = compare(found)
         is_asked, sentences, rescue = any(one.may_have_lost_keys and one.damage for one in found), list[str](), None
         if comparison.is_shared is not False and (is_asked or any(one.database.damage for one in found)):
@@ -81,6 +81,10 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
         advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
         rows += [("next", advice), ("", [f"  {one}" for one in commands])]
+        if comparison.is_shared is not False:
+            for step in output.advise_on_quota(found, comparison):
+                rows += [("", step.text), ("", [f"  {command}" for command in step.commands])]
+                commands += step.commands
         return output.describe(found, comparison, rows), {
             "class": "damaged" if any(one.damage for one in found) else "intact",
             "message": output.conclude(found),

@@ -8,6 +8,7 @@ from requorum import progress
 from requorum.facts.shell import PROBE
 from requorum.problems import Problem
 from requorum.remote.testinfra import TestinfraHost
+from requorum.salvage.inspection.space import advise_on_writers
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.permissions import check_permissions
 from requorum.statefulset.access.pods import START_SECONDS, TOOLS_ADVICE
@@ -84,7 +85,8 @@ class StatefulSet:
         """Return what the operator should do once the cluster is recovered."""
         bump = self.run.bump
         restarts = bump.result if bump and bump.clients_to_restart else ""
-        return [describe_return_of_lost(self.run), restarts, describe_removal_hook(self._workload)]
+        writers = advise_on_writers(self.work.usage)
+        return [describe_return_of_lost(self.run), restarts, writers, describe_removal_hook(self._workload)]
 
     def marker(self) -> Marker | None:
         return parse_marker(self._session.kubectl.workload())

@@ -167,7 +167,7 @@ def _written(data: bytes) -> Iterator[tuple[Input, Input]]:
 def inspect_member(data: bytes) -> bool:
     """Do what `inspect` does once it has found its files. Damage must be reported, and never raised."""
     with _written(data) as sources, ExitStack() as files:
-        found = [inspect_input(source, files) for source in sources]
+        found = [inspect_input(source, files, with_usage=True) for source in sources]
         comparison = compare(found)
         output.advise(found, comparison, [])
         assert "\x1b" not in output.describe(found, comparison, [])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from contextlib import closing
 
 import pytest
@@ -75,6 +76,10 @@ def assert_repaired(done: Done, verdict: str, *says: str) -> None:
     assert [phrase for phrase in says if phrase not in done.flat] == []
 
 
+def assert_names_history(done: Done) -> None:
+    assert re.search(r"to do .* \d\d revisions +/app/blobs/0", done.flat)
+
+
 def assert_complete(lab: Lab, writes: list[Write], load: Load | None = None) -> None:
     sent = [Write(one.key, one.value, one.revision, "") for one in (load.sent if load else ()) if LEASED not in one.key]
     assert_cluster_complete(lab, [*writes, *sent])
@@ -95,6 +100,7 @@ def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None
         done = run(lab)
         assert_repaired(done, "unfinished", "drop all old revisions", "REPAIRED", "3 of 3 members")
         load.wait_for(10)
+    assert_names_history(done)
     defragmented = [one.host for one in changes(done) if one.shown == "etcdctl defrag"]
     assert defragmented[2:] == [lab.hosts[metric(lab, "etcd_server_is_leader").index(1)].name]
     assert metric(lab, "process_start_time_seconds") == pytest.approx(started, abs=2)
@@ -126,6 +132,7 @@ def test_space_is_freed_after_a_forced_start(lab3: Lab) -> None:
     done = run(lab3)
     assert_repaired(done, "lost", "drop all old revisions", "RECOVERED", "3 of 3 members")
     assert "not fully compared" not in done.flat
+    assert_names_history(done)
     assert_quota(lab3, QUOTA)
     assert_complete(lab3, writes)
 

@@ -33,7 +33,12 @@ def test_the_database_shrinks_to_the_estimate(etcds: list[Etcd], tmp_path: Path,
                 put(first, pairs)
             listing = bash(first, SIZES_COMMAND, encode_bounds([b"/registry/events/5"]))
             usage = estimate_usage(parse_sizes(listing.splitlines()))
-            assert [(one.text.decode(), one.keys) for one in usage.largest] == [(p, n) for p, (n, _) in SHAPES.items()]
+            assert [(prefix.text, prefix.keys) for prefix in usage.largest] == [
+                (b"/registry/pods/", 300),
+                (b"/registry/events/", 1000),
+                (b"/big/", 2),
+                (b"\x000", 1),
+            ]
             for _ in range(2):  # A resumed run repeats both.
                 bash(first, Compact("first", 60).script())
                 bash(second, Defragment("second", 60).script())

@@ -9,17 +9,19 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.bolt_pages import Item
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.key_sizes import SIZE_BITS, SIZE_MASK, SizeTable
 from requorum.etcd.storage.protobuf import NUMBER, as_varint, parse, varint
 
 _MAX_SEEN_BYTES, _BYTES_PER_KEY = 140 << 20, 110
 """The memory for a dictionary of keys, and what each takes besides its text."""
-_SIZE_BITS = 32
+_SLOT_BITS = 24
+_SLOT_MASK = (1 << _SLOT_BITS) - 1
 _REVISION = struct.Struct(">QxQ")
 _after_key = re.compile(rb"\x10%b\x18(%b)\x20(%b)\x2a(%b)" % ((NUMBER,) * 4)).match
 """The two revisions, the version and the length of the value in a record."""
@@ -44,58 +46,101 @@ class BrokenHistoryError(DataError):
 class RecordCheck:
     """Check the bucket `key`, leaf by leaf. Versions are followed for as many keys as fit in memory."""
 
-    def __init__(self, compacted: int, finished: int = 0) -> None:
-        """The arguments are the revisions of the last compaction that has begun, and of the last finished one."""
+    def __init__(self, compacted: int, finished: int = 0, sizes: SizeTable | None = None) -> None:
+        """Take the revisions of the last compaction that has begun and of the last finished one, and a table to fill."""
         self._thinned = range(finished - MARGIN // 2, finished + 1)  # A bump only marks older revisions as compacted.
         self._compacted, self._position, self._room = max(1, compacted), (0, 0), _MAX_SEEN_BYTES
-        self._newest: dict[bytes, int] = {}  # the version and the size of a key's newest record
+        self._newest: dict[bytes, int] = {}  # a key's version, which is 0 once it is deleted, and its slot
+        self._sizes = sizes
+        self._records = 0
+        self._encoded = b""  # the last revision as a varint
         self._numbers = _Numbers()
         self.begins_late = False
         """It was never compacted, and lacks the first revision. `etcdctl migrate` writes such a store, with gaps."""
 
     @property
-    def sizes(self) -> Iterator[tuple[bytes, int]] | None:
-        """Each key with the size of its newest record, in any order; None if the keys do not fit in memory."""
-        mask = (1 << _SIZE_BITS) - 1
-        return zip(self._newest, map(mask.__and__, self._newest.values()), strict=True) if self._room > 0 else None
+    def followed_keys(self) -> Iterable[bytes]:
+        """The keys in memory, in the order of their slots."""
+        return self._newest.keys()
+
+    def count_keys(self) -> int | None:
+        """Return the number of live keys; None if the keys do not fit in memory."""
+        if self._room <= 0:
+            return None
+        return sum(state > _SLOT_MASK for state in self._newest.values())
 
     def add(self, page: int, items: list[Item]) -> None:
         """Check the next leaf. Raises DataError. This loop dominates an inspection, so it avoids calls."""
         newest, compacted, room, (last, last_sub) = self._newest, self._compacted, self._room, self._position
-        numbers, unpack, block, high = self._numbers, _REVISION.unpack_from, 0, b""
+        numbers = self._numbers
+        unpack = _REVISION.unpack_from
+        encoded = self._encoded
+        block = last >> 7
+        high = encoded[1:]
+        sizes = self._sizes
+        number = self._records
+        if sizes:
+            sizes.reserve(len(newest) + len(items))
         for flags, name, record in items:
             is_deletion = len(name) != 17
             if flags or (is_deletion and name[17:] != b"t") or name[8] != 0x5F:
                 raise DataError(f"expected only revisions in page {page}, found another item")
             main, sub = unpack(name)
-            if (sub != last_sub + 1) if main == last else (sub or main != last + 1):
+            if main != last:
+                if sub or main != last + 1:
+                    self._check_jump(page, (last, last_sub), (main, sub))
+                if main >> 7 != block:
+                    block = main >> 7
+                    high = as_varint(block)  # all but the first byte of its varint
+                encoded = _CONTINUED[main & 127] + high
+                last = main
+            elif sub != last_sub + 1:
                 self._check_jump(page, (last, last_sub), (main, sub))
-            if main >> 7 != block:
-                high = as_varint(block := main >> 7)  # all but the first byte of its varint
-            last, last_sub, size, version = main, sub, len(record), 0
+            last_sub = sub
+            size = len(record)
+            version = 0
             end = record[1] + 2 if size > 1 and record[0] == 0x0A and 0 < record[1] < 0x80 else size
             if found := _after_key(record, end):  # the usual layout, which is not parsed
                 modified, stored, length = found.groups()
                 rest = found.end() + numbers[length]
-                if modified == _CONTINUED[main & 127] + high and (rest == size or _is_lease(record, min(rest, size))):
+                if modified == encoded and (rest == size or _is_lease(record, min(rest, size))):
                     key, version = record[2:end], numbers[stored]
             if is_deletion or not version:
                 if not record and main <= compacted:
                     continue  # A bump leaves an empty record.
                 key, version = _parse_record(record, main, is_deletion=is_deletion)
-            if earlier := newest.get(key):
-                is_next = is_deletion or version == (earlier >> _SIZE_BITS) + 1
+            earlier = newest.get(key, -1)
+            if earlier > _SLOT_MASK:
                 if main <= compacted and main in self._thinned:
                     raise BrokenHistoryError(f"revision {main} has an earlier version that a compaction has removed")
+                if version != (earlier >> _SLOT_BITS) + 1 and not is_deletion:
+                    raise _out_of_sequence(main, page)
+            elif version != 1 and main > compacted and room > 0:
+                raise _out_of_sequence(main, page)
+            number += 1
+            if earlier >= 0:
+                slot = earlier & _SLOT_MASK
+            elif room > 0:
+                slot = len(newest)
+                room -= len(key) + _BYTES_PER_KEY
             else:
-                is_next = version == 1 or main <= compacted or room <= 0
-                room -= 0 if is_deletion else len(key) + _BYTES_PER_KEY
-            if not is_next:
-                raise BrokenHistoryError(f"revision {main} in page {page} does not follow its key's previous version")
+                if sizes:
+                    sizes.spill(key, number, size, is_deletion=is_deletion)
+                continue
+            newest[key] = version << _SLOT_BITS | slot
+            if sizes is None:
+                continue
+            if earlier > _SLOT_MASK:
+                sizes.old_records[slot] += 1
+                sizes.old_bytes[slot] += sizes.live[slot] & SIZE_MASK
             if is_deletion:
-                newest.pop(key, 0)
-            elif earlier or room > 0:
-                newest[key] = version << _SIZE_BITS | size
+                sizes.old_records[slot] += 1
+                sizes.old_bytes[slot] += size
+                sizes.live[slot] = 0
+            else:
+                sizes.live[slot] = number << SIZE_BITS | size
+        self._records = number
+        self._encoded = encoded
         self._room, self._position = room, (last, last_sub)
 
     def _check_jump(self, page: int, last: tuple[int, int], found: tuple[int, int]) -> None:
@@ -106,6 +151,10 @@ class RecordCheck:
             if not self.begins_late:
                 after = max(last[0], self._compacted)
                 raise BrokenHistoryError(f"records are missing between revisions {after} and {found[0]}")
+
+
+def _out_of_sequence(revision: int, page: int) -> BrokenHistoryError:
+    return BrokenHistoryError(f"revision {revision} in page {page} does not follow its key's previous version")
 
 
 def _parse_record(record: bytes, revision: int, *, is_deletion: bool) -> tuple[bytes, int]:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import base64
+import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
+from requorum.backups.database_file import inspect_database
 from requorum.engine.comparisons.hashes import page_bounds
-from requorum.engine.survey.member_data import fetched_store
+from requorum.engine.survey.member_data import fetch_database, fetched_store
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
@@ -15,6 +17,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
 from requorum.facts.state.database import read_database
 from requorum.facts.state.key_pages import PAGES, encode_bounds
+from requorum.operations.backup import BackupPaths
 from requorum.remote import Remote, RemoteError, temp_directory
 from requorum.remote.watch import watch_read
 
@@ -42,6 +45,23 @@ def measure_usage(remote: Remote, facts: HostFacts) -> Usage:
             return _list_usage(remote, facts)
     with fetched_store(remote, f"{facts.conf.snap_dir}/db") as store:
         return estimate_usage(store.sizes())
+
+
+def measure_backup(remote: Remote, backup: BackupPaths) -> Usage:
+    """Measure a recovery's first backup on a host. It has the history even if an interrupted run has compacted that.
+
+    Raises DataError, OSError or RemoteError.
+    """
+    copies = f"{shlex.quote(str(backup.directory))}/etcd-*{shlex.quote(backup.recovery)}"
+    listing = remote.run(f"ls -dtr -- {copies}/snapshot.db {copies}/member/snap/db 2> /dev/null", seconds=60)
+    oldest = listing.stdout.partition("\n")[0]
+    if not oldest:
+        raise DataError(f"{backup.directory} has no database of this recovery.")
+    with temp_directory() as directory, fetch_database(remote, oldest, directory).open("rb") as file:
+        database = inspect_database(file, is_member=oldest.endswith("/db"))
+    if database.usage is None:
+        raise DataError(database.damage)
+    return database.usage
 
 
 def _list_usage(remote: Remote, facts: HostFacts) -> Usage:

@@ -28,12 +28,14 @@ from requorum.engine.run import Run
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.host import HostFacts, MissingFactError
+from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
 from requorum.procedures.quota import operations, rules
-from requorum.procedures.quota.facts import measure_usage, read_compact_revision
+from requorum.procedures.quota.facts import measure_backup, measure_usage, read_compact_revision
 from requorum.procedures.repair import Repair
 from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.remote import RemoteError
+from requorum.salvage.inspection.space import advise_on_writers
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
@@ -140,6 +142,19 @@ class FreeSpace(Repair):
     @property
     def members(self) -> list[str]:
         return self.select(self.run)
+
+    def describe_largest_keys(self, host: str, backup: BackupPaths) -> str:
+        """Return the task that names what has filled the quota. A failure to find that out does not stop the repair."""
+        try:
+            return advise_on_writers(measure_backup(self.run.remotes[host], backup))
+        except RemoteError as error:
+            reason = error.found
+        except (DataError, OSError) as error:
+            reason = str(error)
+        return (
+            "Run `requorum inspect` on the backup to see which keys have filled the quota. "
+            f"They could not be read from {host}: {reason}"
+        )
 
     def check_below_quota(self, current: HostFacts) -> list[Problem]:
         """Return a problem if this member would raise the alarm again. Its status and settings must be current."""

@@ -86,13 +86,14 @@ class Inspection:
         self.starts = max(self.starts, starts, key=("yes", "after-restore", "unsafe", "no").index)
 
 
-def inspect_input(source: Input, files: ExitStack) -> Inspection:
+def inspect_input(source: Input, files: ExitStack, *, with_usage: bool = False) -> Inspection:
     """Read an input. The result is usable until `files` is closed. Raises SnapshotError, but not for damage."""
     is_member = source.kind == "member"
     try:
         database = Database(damage="The database (member/snap/db) is missing.")
         if source.database:
-            database = inspect_database(files.enter_context(source.database.open("rb")), is_member=is_member)
+            file = files.enter_context(source.database.open("rb"))
+            database = inspect_database(file, is_member=is_member, with_usage=with_usage)
         found = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
             found.add_damage(database.damage, "yes" if is_member and not database.size else database.starts)

@@ -6,17 +6,20 @@ import os
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
-from typing import Any
+from typing import Any, NamedTuple
 
 from requorum import invocation
 from requorum.audit.text import plural, size
+from requorum.backups.database_file import Database
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
+from requorum.etcd.storage.usage import Consumer
 from requorum.parsing.urls import without_credentials
 from requorum.parsing.utf8 import printable
 from requorum.request import identity_arguments
 from requorum.salvage.inspection.comparison import Comparison
 from requorum.salvage.inspection.member import Inspection
+from requorum.salvage.inspection.space import align, escape_key, list_keys, list_prefixes
 
 Row = tuple[str, str | list[str]]
 """A label, with prose or with lines that are not wrapped."""
@@ -29,12 +32,16 @@ _STARTS = {
 }
 
 
+class Step(NamedTuple):
+    text: str
+    commands: Sequence[str] = ()
+
+
 def describe(inputs: Sequence[Inspection], comparison: Comparison, advice: Sequence[Row]) -> str:
     """Return one screen: the newest input in detail, and a line for each if there are several."""
     rows: list[Row] = []
     if comparison.is_shared is not False:
-        shown = min([*comparison.newest, *inputs], key=lambda one: one.database.usage is None)
-        rows += _contents(shown)
+        rows += _contents(_choose_shown(inputs, comparison), is_alone=len(inputs) == 1)
     if len(inputs) > 1:
         rows += _overview(inputs, comparison)
     else:
@@ -95,6 +102,12 @@ def advise(
         return text, [salvage(inputs, "OTHER_COPY")]
     if any(one.damage for one in inputs):
         return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage(inputs)]
+    if _alarms(_choose_shown(inputs, comparison)):
+        text = (
+            "The alarm makes etcd refuse writes, and a restore keeps it. If the cluster still exists, repair it with "
+            f"`{invocation.subcommand('recover')}`. Otherwise, make a snapshot without the alarm:"
+        )
+        return text, [salvage(inputs)]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
         command = ["etcdutl", "snapshot", "restore", _argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
         usage = inputs[0].database.usage
@@ -102,6 +115,30 @@ def advise(
             command += ["--bump-revision", str(MARGIN), "--mark-compacted"]  # or its clients keep stale caches
         return "Restore it with your distribution's command, or with:", [invocation.join(command)]
     return "To make a snapshot that etcd can restore:", [salvage(inputs)]
+
+
+def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[Step]:
+    """Yield what keeps a NOSPACE alarm from returning after a salvage. The files do not record the quota."""
+    shown = _choose_shown(inputs, comparison)
+    db = shown.database.summary
+    usage = shown.database.usage
+    if db is None or usage is None or "NOSPACE" not in _alarms(shown):
+        return
+    # This import would slow down every other inspection.
+    from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
+
+    quota = suggest_quota(db.size)
+    yield Step(f"Restore it as that command says. Start etcd with `--quota-backend-bytes={quota}` or more.")
+    if not has_room(usage.size, db.size):
+        yield Step("The live keys take most of the database, so a compaction would free little.")
+        return
+    etcdctl = 'ETCDCTL_API=3 etcdctl --endpoints="${RESTORED:?}" --command-timeout=10m'
+    yield Step(
+        f"If the old quota is well above {size(usage.size)}, you can keep it and drop the history instead. "
+        "Start etcd, set RESTORED to the client URLs of all restored members, with commas between them, and run "
+        "these with your TLS options. Continue if the revision has already been compacted.",
+        [f"{etcdctl} compaction --physical {db.revision}", f"{etcdctl} defrag", f"{etcdctl} alarm disarm"],
+    )
 
 
 def as_json(one: Inspection) -> dict[str, Any]:
@@ -127,9 +164,10 @@ def as_json(one: Inspection) -> dict[str, Any]:
         "keys": usage and usage.keys,
         "database_bytes": one.database.size,
         "prefixes": [
-            {"prefix": _key_text(prefix.text), "keys": prefix.keys, "bytes": prefix.size}
+            {"prefix": escape_key(prefix.text), "keys": prefix.keys, "bytes": prefix.size}
             for prefix in (usage.largest if usage else ())
         ],
+        "space": _space_as_json(one.database),
         "alarms": _alarms(one),
         "last_term": one.last[0] or None,
         "last_index": one.last[1] or None,
@@ -140,7 +178,35 @@ def as_json(one: Inspection) -> dict[str, Any]:
     }
 
 
-def _contents(one: Inspection) -> Iterator[Row]:
+def _space_as_json(database: Database) -> dict[str, Any] | None:
+    if database.usage is None or database.space is None:
+        return None
+    return {
+        "live_bytes": database.space.live,
+        "history_bytes": database.space.history,
+        "free_bytes": database.space.free,
+        "compacted_bytes": database.usage.size,
+        "largest_keys": [
+            {"key": escape_key(key.text), "is_deleted": not key.live_keys, **_figures_of(key)}
+            for key in database.usage.largest_keys
+        ],
+        "largest_prefixes": [
+            {"prefix": escape_key(prefix.text), "keys": prefix.live_keys, **_figures_of(prefix)}
+            for prefix in database.usage.largest_prefixes
+        ],
+    }
+
+
+def _figures_of(consumer: Consumer) -> dict[str, int]:
+    return {"revisions": consumer.revisions, "bytes": consumer.size, "history_bytes": consumer.history_size}
+
+
+def _choose_shown(inputs: Sequence[Inspection], comparison: Comparison) -> Inspection:
+    """Return the newest input whose keys are readable, if there is one."""
+    return min([*comparison.newest, *inputs], key=lambda inspection: inspection.database.usage is None)
+
+
+def _contents(one: Inspection, *, is_alone: bool) -> Iterator[Row]:
     database, db, usage = one.database, one.database.summary, one.database.usage
     yield "data" if one.source.kind == "member" else one.source.kind, [one.source.label]
     version = f", etcd {database.etcd_version}" if database.etcd_version else ""
@@ -156,7 +222,7 @@ def _contents(one: Inspection) -> Iterator[Row]:
         )
         for member in one.members
     ]
-    yield "members", _table(members) or "unknown"
+    yield "members", align(members) or "unknown"
     if db:
         compacted = f", compacted at {db.compact_revision}" if db.compact_revision else ""
         writes = one.unapplied_writes
@@ -165,9 +231,15 @@ def _contents(one: Inspection) -> Iterator[Row]:
     else:
         yield "revision", "unknown"
     yield "keys", f"{usage.keys:,} in a database of {size(database.size)}" if usage else "unknown"
+    # Damage or a comparison needs the rest of the screen.
+    is_detailed = bool(_alarms(one)) or (is_alone and not one.damage)
+    if usage and database.space and is_detailed:
+        live, history, free = map(size, database.space)
+        yield "space", f"{live} live keys, {history} history, {free} free pages"
+        yield "", f"about {size(usage.size)} after compaction and defragmentation"
+        yield "largest", list_keys(usage.largest_keys)
     if usage:
-        largest = [(size(p.size), plural(p.keys, "key", grouped=True), _key_text(p.text)) for p in usage.largest]
-        yield "largest", _table(largest)
+        yield "prefixes", list_prefixes(usage.largest_prefixes)
     if one.stretches:
         ranges = ", ".join(f"{part.first} to {part.last}" for part in one.stretches[:3])
         state = f", committed up to {one.log.commit}" if one.log else " are readable"
@@ -182,7 +254,7 @@ def _overview(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[
         keys = f"{one.database.usage.keys:,}" if one.database.usage else "-"
         position = "/".join(str(number or "-") for number in one.last)
         rows.append((one.source.label, name or "-", str(one.revision or "-"), keys, position, one.starts))
-    yield "inputs", _table(rows)
+    yield "inputs", align(rows)
     if comparison.is_shared:
         yield "history", "They share one history."
     else:
@@ -194,11 +266,6 @@ def _overview(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[
     if comparison.disagreement:
         yield "differ", comparison.disagreement.describe()
     yield "newest", _labels(comparison.newest) + " (equally new)" * (len(comparison.newest) > 1)
-
-
-def _table(rows: Sequence[Sequence[str]]) -> list[str]:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join([*map(str.ljust, row[:-1], widths), row[-1]]) for row in rows]
 
 
 def _alarms(one: Inspection) -> list[str]:
@@ -220,7 +287,3 @@ def _argument(path: object) -> str:
 
 def _hex(identifier: int) -> str:
     return f"{identifier:x}" if identifier else ""
-
-
-def _key_text(key: bytes) -> str:
-    return printable(key.replace(b"\\", b"\\\\").decode(errors="backslashreplace"))

@@ -102,7 +102,7 @@ class Copies:
         self._files.close()
 
     def _inspect(self, source: Input) -> Volume:
-        inspection = inspect_input(source, self._files)
+        inspection = inspect_input(source, self._files, with_usage=True)
         self._inspections[source.label] = inspection
         database = inspection.database
         data = DataDir(inspection.log, database.summary, "", raft=inspection.raft)
@@ -119,6 +119,7 @@ class Copies:
             is_changing_members=data.members != data.eventual_members,
             size=database.summary.size if database.summary else database.size,
             live_size=database.usage.size if database.usage else 0,
+            usage=database.usage,
             alarms=frozenset(alarm.kind for alarm in database.summary.alarms) if database.summary else frozenset(),
         )
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.usage import Usage
 from requorum.etcd.versions import capabilities
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
@@ -77,6 +78,7 @@ class Volume:
     live_size: int = 0
     """The estimated size after a compaction and a defragmentation."""
     alarms: frozenset[str] = frozenset()
+    usage: Usage | None = None
 
     @property
     def highest_revision(self) -> int:

@@ -16,6 +16,7 @@ from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.preflight.capacity import NOSPACE, has_room
 from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
 from requorum.diagnosis.wording import lines, rerun_with
+from requorum.etcd.storage.usage import Usage
 from requorum.facts.state.api import Member, MemberList
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Rebuild, Replacement
@@ -78,15 +79,25 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     rebuild = Rebuild(name, pods, tuple(sources), discarded, request, loss)
     if begun:
         rebuild = replace(rebuild, name=begun.name, restored=begun.restored)
+    frees_space = not has_room(forecast.size, survey.replicas[pods[0]].settings.quota)
     return Work(
         rebuild=rebuild,
         forecast=forecast,
         start=pods,
-        frees_space=not has_room(forecast.size, survey.replicas[pods[0]].settings.quota),
+        frees_space=frees_space,
+        usage=_find_full_usage(sources),
         replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in volumes if pod not in pods),
         kept=pods,
         lost=examined.lost,
     )
+
+
+def _find_full_usage(volumes: Mapping[str, Volume]) -> Usage | None:
+    """Return what fills the newest readable volume that has reached its quota."""
+    full = [volume for volume in volumes.values() if volume.usage and NOSPACE in volume.alarms]
+    if not full:
+        return None
+    return max(full, key=lambda volume: volume.revision).usage
 
 
 def _find_discarded(
@@ -149,6 +160,7 @@ def _plan_start(survey: Survey, examined: Examined, decisions: Decisions, inspec
     work = Work(
         start=names_of(replica for replica in intact if replica in stopped or not replica.is_running),
         frees_space=NOSPACE in newest.alarms,
+        usage=_find_full_usage(volumes),
         replacements=tuple(replacements),
         kept=names_of(intact),
         lost=examined.lost,

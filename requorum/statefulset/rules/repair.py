@@ -86,6 +86,7 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
     )
     if work.frees_space:
         data = inspector.served(kept[0])
+        work = replace(work, usage=data.usage)
         refuse_if(check_quota(kept, data, inspector))
         quotas = [survey.workload.settings(replica.name, replica.pod).quota for replica in kept]
         if not has_room(data.live_size, min(quotas)):

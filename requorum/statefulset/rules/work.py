@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.etcd.storage.usage import Usage
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
 from requorum.statefulset.facts.marker import Rebuild, Replacement
@@ -50,6 +51,8 @@ class Work:
     """The members that serve before the first replacement."""
     lost: tuple[str, ...] = ()
     """The pods that are left out."""
+    usage: Usage | None = None
+    """What has filled the quota, if it is full."""
 
     @property
     def replaced(self) -> tuple[str, ...]:

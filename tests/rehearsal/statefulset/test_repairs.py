@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from contextlib import closing, suppress
 
 import pytest
@@ -57,7 +58,7 @@ def test_a_full_quota(deploy, tmp_path):
             client.put(b"/big", os.urandom(100_000))
     user.run("check", "--json", exit=1)
     assert '"alarm-nospace"' in user.output
-    user.run("recover")
+    assert re.search(r"\d\d revisions +/big", user.run("recover"))
     user.assert_recovered()
     user.pytest("checks")
 
