@@ -35,7 +35,6 @@ from requorum.procedures.quota.facts import measure_backup, measure_usage, read_
 from requorum.procedures.repair import Repair
 from requorum.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
 from requorum.remote import RemoteError
-from requorum.salvage.inspection.space import advise_on_writers
 
 _COMPACTED, _ORIGINAL = "compacted on ", "quota on "
 """The beginnings of the keys in the marker's details."""
@@ -145,6 +144,8 @@ class FreeSpace(Repair):
 
     def describe_largest_keys(self, host: str, backup: BackupPaths) -> str:
         """Return the task that names what has filled the quota. A failure to find that out does not stop the repair."""
+        from requorum.salvage.inspection.space import advise_on_writers
+
         try:
             return advise_on_writers(measure_backup(self.run.remotes[host], backup))
         except RemoteError as error:
