@@ -124,6 +124,8 @@ def _get(args: argparse.Namespace) -> int:
             subject = "None of these keys exists" if keys.end else "The key does not exist"
             at = args.rev or found.revision
             warn("note", f"{subject} at revision {at}. The history has a value, so ask for `--rev {last_seen}`.")
+            if keys.end:
+                warn("note", "Some keys may have been deleted earlier. `requorum history` lists the deletions.")
         code = print_keys(found, args)
     return FAILED if source.damage else code
 

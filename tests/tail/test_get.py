@@ -83,9 +83,10 @@ def record(etcd, folder, seed):
         for lease in ("77", "78"):
             member.client(30).call("lease/grant", TTL="3600", ID=lease)
             put(member, {b"leased" + lease.encode(): b"x"}, lease=lease)
-        made.early_revision = put(member, {b"only-in-wal": b"\0\xff\n"})
+        made.early_revision = put(member, {b"only-in-wal": b"\0\xff\n", b"only-too": b"x"})
         made.early = ask(member, *ALL).stdout
         member.client(30).call("kv/deleterange", key=b64(b"only-in-wal"))
+        member.client(30).call("kv/deleterange", key=b64(b"only-too"))
         write_randomly(member, rng, 30)
         ctl(member, "compact", "--physical", str(put(member, {b"live": b"one\x1b[2J\ntwo", b"same": b"x"}) - 9))
         write_randomly(member, rng, 40)
@@ -189,6 +190,7 @@ def test_a_compacted_revision_is_read_from_the_wal(recordings, run):
         at = f"--rev={made.early_revision}"
         assert run("get", made.folder / "data", *ALL, at)[:2] == (0, made.early)
         assert f"`--rev {made.early_revision}`" in run("get", made.folder / "data", "only-in-wal")[2]
+        assert f"`--rev {made.early_revision}`" in run("get", made.folder / "data", "only-", "--prefix")[2]
         assert run("get", made.folder / "data", "only-in-wal", at, "-w", "raw")[:2] == (0, b"\0\xff\n")
         code, _, errors = run("get", made.folder / "new.db", *ALL, at)
         assert code == 1

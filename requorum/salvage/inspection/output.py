@@ -128,7 +128,10 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     from requorum.diagnosis.preflight.capacity import has_room, suggest_quota
 
     quota = suggest_quota(db.size)
-    yield Step(f"Restore it as that command says. Start etcd with `--quota-backend-bytes={quota}` or more.")
+    yield Step(
+        f"Restore it as that command says. Keep your quota if it is at least {size(quota)}; etcd's default is 2 GiB. "
+        f"Otherwise, start etcd with `--quota-backend-bytes={quota}` or more."
+    )
     if not has_room(usage.size, db.size):
         yield Step("The live keys take most of the database, so a compaction would free little.")
         return

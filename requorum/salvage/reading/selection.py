@@ -26,7 +26,8 @@ class Selection:
         self.source = source
         self.keys = keys
         self.wal = WalChanges(source, keys, at)
-        self._last_change: Change | None = None
+        self.last_seen = 0
+        """A revision after the last write of any of the keys, and before the deletions that follow it; 0 if there is none."""
         self._index = KeyIndex(self._list_rows(at))
         self.revision = max(at, self.wal.committed_revision)
         """The revision for the header of a response."""
@@ -37,16 +38,6 @@ class Selection:
     def has_revision(self, revision: int) -> bool:
         return self.wal.first_revision <= revision <= self.wal.last_revision
 
-    @property
-    def last_seen(self) -> int:
-        """A readable revision at which one of the keys exists, as late as their last change allows; 0 if none does."""
-        change = self._last_change
-        if change is None:
-            return 0
-        if change.record:
-            return max(change.revision, self.wal.first_revision)
-        return change.revision - 1 if self.has_revision(change.revision - 1) else 0
-
     def key_values(self, limit: int | None = None) -> Iterator[KeyValue]:
         """Yield the keys in etcd's order."""
         image = self.source.image
@@ -55,8 +46,16 @@ class Selection:
 
     def _list_rows(self, at: int) -> Iterator[tuple[bytes, int, int | bytes, int]]:
         """Yield the rows of the index. Their place is an offset, or else the record itself."""
+        is_deleting = False
         for number, change in enumerate(chain(self._read_database(), self.wal)):
-            self._last_change = change
+            if change.record:
+                self.last_seen = max(change.revision, self.wal.first_revision)
+                is_deleting = False
+            elif change.revision <= self.wal.first_revision:
+                self.last_seen = 0
+            elif not is_deleting:  # Kubernetes deletes the objects of a namespace one by one.
+                self.last_seen = change.revision - 1
+                is_deleting = True
             if not 0 < at < change.revision:
                 yield change.key, number, change.offset or change.record, len(change.record) or -1
 
