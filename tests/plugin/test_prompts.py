@@ -90,7 +90,7 @@ def test_a_password_is_asked_for_once_for_several_clusters(home: Path) -> None:
         result = on_terminal(home, [*args, "--ask-pass", "--ask-become-pass"], PASSWORD, "")
     assert result.output.startswith("SSH password: \r\nsudo password (Enter for the SSH password): "), result.output
     assert result.output.count("SSH password") == 2
-    assert result.flat.count("the host refuses another session") >= 2, result.output
+    assert result.flat.count("sshd accepts the login, but refuses a session") >= 2, result.output
     assert set(server.received) == {PASSWORD}
     assert_not_recorded("open-sesame", result, home)
 
@@ -133,7 +133,7 @@ def test_child_runs_get_the_password_and_the_settings_but_ssh_gets_no_password(h
     with password_server(home) as server:
         args = arguments(home, server.port, server.known_hosts, "prod", "test")
         result = run(*args, HOME=str(home), REQUORUM_SSH_PASSWORD=PASSWORD)
-    assert result.flat.count("the host refuses another session") >= 2, result.output
+    assert result.flat.count("sshd accepts the login, but refuses a session") >= 2, result.output
     assert log.read_text().splitlines().count("lookup") == 1
     assert "open-sesame" not in log.read_text()
 
