@@ -236,7 +236,7 @@ def _property(text: str) -> str:
 def _write_run(directory: Path, report: Report, run: Run, conclusion: Conclusion) -> None:
     environment = {
         "answer": conclusion.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
-        "operator": f"{run.operator} on {run.machine}", "command": rerun_command(run), "inventory": run.inventory,
+        "operator": run.operator, "command": rerun_command(run), "inventory": run.inventory,
         "inventory.sha256": run.inventory_sha256, "began": report.began, "last.record": report.last,
         "verdict": report.verdict.verdict if report.verdict else "none",
         **({} if report.is_restore else {"survivor": report.survivor or "none"}),

@@ -15,7 +15,7 @@ from requorum.audit.report.html import render_page
 from requorum.audit.report.model import Report
 from requorum.audit.report.overview import Fact, key_facts
 from requorum.audit.report.recovery import recovery_of
-from requorum.audit.report.render import read_report
+from requorum.audit.report.render import read_report, write_all
 from requorum.audit.report.summary import summarize
 from requorum.audit.text import readable_sizes
 from requorum.engine import earlier_runs
@@ -210,3 +210,11 @@ def test_a_run_that_changes_nothing_has_only_the_facts_that_apply(
 def test_byte_counts_get_a_unit() -> None:
     text = "/data1234, 128040960 bytes used, 8037928960 free, 999999 bytes, 28672 bytes, 512 bytes, revision 31000"
     assert readable_sizes(text) == "/data1234, 128 MB used, 8.0 GB free, 1.0 MB, 29 kB, 512 bytes, revision 31000"
+
+
+def test_the_reports_name_the_operators_machine_once(tmp_path: Path) -> None:
+    report = write_run(tmp_path, FIRST, forced(), operator="anna@m")
+    write_all(tmp_path / FIRST)
+    environment = (tmp_path / FIRST / "allure-results/environment.properties").read_text()
+    assert "operator = anna@m" in environment.splitlines()
+    assert "anna@m on m" not in render_page(report)
