@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.api import action, note, postcondition, precondition
+from requorum.api import Problem, action, note, note_each, postcondition, precondition
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
 from requorum.changes import Change
 from requorum.changes.executor import Executor
@@ -118,6 +118,14 @@ def test_the_step_api_cannot_be_used_outside_a_step() -> None:
             raise AssertionError("it was entered")
     with pytest.raises(RuntimeError, match="outside a step"):
         note("x")
+
+
+def test_a_note_does_not_repeat_the_host_of_its_step(begin: Callable[[Mode], StepContext]) -> None:
+    context = begin("checks")
+    note_each([Problem("initial-cluster-incomplete", host, "It lacks c.", "Add it.") for host in ("a", "b")])
+    records = [entry.record for entry in context.run.journal.entries()]
+    notes = [(record.host, record.text) for record in records if isinstance(record, Noted)]
+    assert notes == [("a", "It lacks c.\nAdd it."), ("a", "b: It lacks c.\nAdd it.")]
 
 
 def test_the_executor_cannot_be_used_outside_the_action(begin: Callable[[Mode], StepContext]) -> None:

@@ -214,7 +214,10 @@ def note(text: str, topic: NoteTopic = "") -> None:
 def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
     """Add a note for each line or problem. Empty lines are skipped."""
     for line in filter(None, lines):
-        note(str(line), topic)
+        if isinstance(line, Problem) and line.host == current_step().host and not topic:
+            note(str(replace(line, host="")))  # A plain note is already shown with the step's host.
+        else:
+            note(str(line), topic)
 
 
 def skip(reason: str) -> NoReturn:
