@@ -80,6 +80,7 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
             sentences, rescue = predict_rescue(sources, is_asked=is_asked)
         advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
+        rows.append(("warning", output.warn_of_divergence(found)))
         rows += [("next", advice), ("", [f"  {one}" for one in commands])]
         if comparison.is_shared is not False:
             for step in output.advise_on_quota(found, comparison):

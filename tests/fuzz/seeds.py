@@ -5,6 +5,7 @@ from __future__ import annotations
 import struct
 
 from requorum.etcd.storage.bolt_pages import BRANCH, BUCKET, HEADER, MAGIC, META, VERSION
+from requorum.etcd.storage.mvcc import NOSPACE
 from requorum.etcd.storage.protobuf import encode
 from tests.fuzz.mutations import PAGE, encode_leaf, repair_database
 from tests.unit.etcd import request_writer as rw
@@ -85,10 +86,13 @@ def make_wal(*, is_purged: bool = False) -> bytes:
     return writer.content + bytes(64)
 
 
-def make_database(*, has_auth: bool = False) -> bytes:
-    """Return a database with a branch, leaves, overflow pages, inline buckets and a free page."""
+def make_database(*, has_auth: bool = False, alarm: int = NOSPACE) -> bytes:
+    """Return a database with a branch, leaves, overflow pages, inline buckets and a free page.
+
+    With `has_auth`, it also has the alarm.
+    """
     inline = {
-        b"alarm": [(encode(7, 1), b"")] if has_auth else [],
+        b"alarm": [(encode(7, alarm), b"")] if has_auth else [],
         b"auth": [(b"authEnabled", bytes([has_auth])), (b"authRevision", struct.pack(">Q", 4))],
         b"authRoles": [(b"reader", encode(b"reader", encode(0, b"a", b"z")))],
         b"authUsers": [(b"root", encode(b"root", b"$2a$04$" + b"." * 53, b"root"))],

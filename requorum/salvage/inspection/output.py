@@ -117,6 +117,22 @@ def advise(
     return "To make a snapshot that etcd can restore:", [salvage(inputs)]
 
 
+def warn_of_divergence(inputs: Sequence[Inspection]) -> str:
+    """Return a warning if any input has the CORRUPT alarm. Every member stores the alarm, whichever one has diverged."""
+    if not any("CORRUPT" in _alarms(inspection) for inspection in inputs):
+        return ""
+    cause = "etcd raised the CORRUPT alarm because its members had different data."
+    if len(inputs) == 1:
+        return (
+            f"{cause} This copy may be the one that diverged, and a snapshot of it would keep the wrong data. "
+            "First inspect it together with the other members' files."
+        )
+    return (
+        f"{cause} A copy can be readable and still be the one that diverged. "
+        "If any member's files are missing here, add them before you make a snapshot."
+    )
+
+
 def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Iterator[Step]:
     """Yield what keeps a NOSPACE alarm from returning after a salvage. The files do not record the quota."""
     shown = _choose_shown(inputs, comparison)

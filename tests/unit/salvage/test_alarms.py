@@ -1,4 +1,4 @@
-"""A salvaged snapshot has no alarms. tests/tail/test_salvage.py shows that etcd then accepts writes."""
+"""What `inspect` and `salvage` do about alarms. tests/tail/test_salvage.py shows that etcd accepts writes after a salvage."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 
 from requorum.cli import main
 from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.mvcc import CORRUPT, NOSPACE
 from tests.fuzz import seeds
 
 
@@ -23,3 +24,19 @@ def test_an_alarm_is_cleared_in_the_snapshot_only(tmp_path: Path, monkeypatch: p
 
     assert read_image(snapshot.read_bytes()).alarms == ()
     assert database.read_bytes() == original
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+@pytest.mark.parametrize("alarm", [NOSPACE, CORRUPT])
+def test_inspect_warns_of_divergence_only_for_the_corrupt_alarm(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], alarm: int, copies: int
+) -> None:
+    paths = [tmp_path / f"{number}.db" for number in range(copies)]
+    for path in paths:
+        path.write_bytes(seeds.make_database(has_auth=True, alarm=alarm))
+
+    assert main(["inspect", *map(str, paths)]) == 0
+
+    before_advice, _ = capsys.readouterr().out.split("\nnext ")
+    has_warning = "be the one that diverged" in " ".join(before_advice.split())
+    assert has_warning == (alarm == CORRUPT)
