@@ -51,7 +51,7 @@ def test_member_healthy(host: Host) -> None:
     """Only a member that can reach a leader with quorum serves a linearizable read."""
     facts = host.facts
     with postcondition("the member serves a linearizable read", otherwise=dry_run_advice()):
-        assert facts.api.is_healthy, f"The read failed, and etcd is {facts.unit.state}: {facts.api.error}"
+        assert facts.api.is_healthy, f"The read failed, and etcd's state is `{facts.unit.state}`: {facts.api.error}"
 
 
 @step(13, "The members have the same member list", on=Role.CONTROL_NODE, when=ANSWERS)

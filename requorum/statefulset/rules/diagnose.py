@@ -201,7 +201,8 @@ def find_faults(survey: Survey) -> list[Problem]:
             continue
         cause = find_pod_cause(survey, replica) or find_full_volume(replica, None)
         if cause is None and (replica.log.crash or replica.log.is_rejected):
-            summary = lines("etcd cannot take part with its data.", *map(command, replica.log.errors[-1:]))
+            fault = "The other members reject this one." if replica.log.is_rejected else "etcd crashes on its data."
+            summary = lines(fault, *map(command, replica.log.errors[-1:]))
             cause = Problem("repair-needed", replica.name, summary, advise_plan())
         problems.append(cause or replace(explain_failure(survey, replica), remedy=advise_plan()))
     if survey.has_alarm(NOSPACE):

@@ -96,3 +96,4 @@ def test_a_check_names_a_rejected_member_and_one_without_a_pod():
     )
     faults = find_faults(survey(leaderless(0), crashing(1, log=log), absent(2)))
     assert [fault.code for fault in faults] == ["member-not-serving", "repair-needed", "member-stopped"]
+    assert faults[1].summary.startswith("The other members reject this one.")
