@@ -26,6 +26,7 @@ KEYS_HASH = "keys-hash.txt"
 NO_READER = 127
 """The exit code of `snapshot_status` if the host has no program for it."""
 _DATABASE = "member/snap/db"
+_WAL = "'./member/wal/*'"
 _HASH_RATE = 200_000_000
 """The bytes per second that etcd hashes at least, unless its host is overloaded."""
 
@@ -59,9 +60,9 @@ status_record() { stamp "$1" && status "$@"; } 2>/dev/null"""
 """Defines the shell functions `stamp`, `status` and `status_record`, which need `tool`."""
 
 _ALL_SUMS = rf"""
-all_sums() {{  # checksum the files below the current directory in sha256sum's format, except for the file $1
+all_sums() {{  # checksum the files below the current directory in sha256sum's format; the arguments are tests of find
   # openssl hashes large files five times faster, using CPU instructions. It escapes unusual names differently: not for those.
-  local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*') files=(. -type f ! -name {SUMS} ! -path "./$1")
+  local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*') files=(. -type f ! -name {SUMS} "$@")
   type -P openssl > /dev/null || large=(-false)
   find "${{files[@]}}" ! \( "${{large[@]}}" \) -print0 | xargs -0 -r sha256sum &&
     find "${{files[@]}}" "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
@@ -113,6 +114,7 @@ class CopyTree(Change):
         ask = f'[ -z "$before" ] || [ -n "$etcd_login" ] || exec {{asking}}< <({hash_keys})'
         return f"""set -o pipefail
 {DIGEST}{_STATUS}{_ALL_SUMS}
+local wal_sums=
 local before hashing db_sum asking= flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
 mkdir -p "$(dirname {to})" || return 1
 listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
@@ -160,7 +162,7 @@ copy() {{
   local attempt output db={source}/{_DATABASE} db_copy={part}/{_DATABASE}
   for attempt in 1 2 3 4 5; do
     [ -z "$flushing" ] || wait "$flushing"
-    before= asking= flushing= hashed=
+    before= asking= flushing= hashed= wal_sums=
     rm -rf {part} && mkdir -m 0700 {part} || return 1
     # File times are coarse: a write soon after the previous one may not change them. Such a database is compared instead.
     [ ! -f "$db" ] || [ $(($(date +%s) - $(stat -L -c %Z "$db"))) -le 2 ] || before=$(stamp "$db")
@@ -175,6 +177,9 @@ copy() {{
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
     [ ! -f "$db_copy" ] || {{ flush & flushing=$!; }}
     {check if self.saves_status else ""}
+    if [ -d {part}/member/wal ]; then  # the database is still being hashed and flushed
+      wal_sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums -path {_WAL}) || return 1
+    fi
     rq_watch_read "Verify the copy" {self.size} is_unchanged && return 0
   done
   echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
@@ -193,7 +198,8 @@ seal() {{
     [ "$(stamp {source}/{_DATABASE})" = "$before" ]; then
     {{ stamp {part}/{_DATABASE} && echo "$record"; }} > {part}/{KEYS_HASH} || return 1
   fi
-  sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums "$hashed") || return 1
+  sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums ! -path "./$hashed" ! -path {_WAL}) || return 1
+  sums+=$'\\n'$wal_sums
   [ -z "$hashed" ] || sums+=$'\\n'"$db_sum  ./$hashed"
   if [ -n "$checking" ] && record=$(cat <&"$checking") && [[ $record == *complete ]]; then
     printf %s "${{record%complete}}" > {part}/{STATUS} || return 1

@@ -35,6 +35,21 @@ def test_an_unchanged_database_is_not_read_again(tmp_path: Path, source: Path) -
     assert is_intact(tmp_path / "copy")
 
 
+def test_the_wal_is_hashed_while_the_database_is(tmp_path: Path, source: Path) -> None:
+    """The fake openssl finishes the database, which it gets on its input, only once it has been given the WAL."""
+    (source / "member/wal/0.wal").write_bytes(bytes(2 << 20))
+    os.mkfifo(tmp_path / "meeting")
+    script = f"""exec 5<> {tmp_path}/meeting
+if [ $# = 3 ]; then read -r -t 10 -u 5 && touch {tmp_path}/met; else echo >&5; fi
+exec /usr/bin/openssl "$@\""""
+    fakes = stand_in(later(tmp_path / "bin"), "openssl", script)
+    with (tmp_path / "meeting").open("r+b", buffering=0):  # An open pipe keeps the line for a late reader.
+        assert CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(fakes))
+    assert (tmp_path / "met").exists()
+    assert (tmp_path / "copy/SHA256SUMS").read_text().count("./member/wal/0.wal\n") == 1
+    assert is_intact(tmp_path / "copy")
+
+
 def test_a_write_that_keeps_size_and_modification_time_is_noticed(tmp_path: Path, source: Path) -> None:
     db, once = source / "member/snap/db", tmp_path / "once"
     write = f'touch -r "{db}" {once}; printf X | dd of="{db}" conv=notrunc status=none; touch -r {once} "{db}"'
