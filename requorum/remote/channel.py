@@ -38,7 +38,7 @@ class SessionLimitError(Exception):
 class Sink(Protocol):
     """The destination of an output stream."""
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes, /) -> object:
         """Accept the next bytes."""
 
 
@@ -167,12 +167,13 @@ def execute(
     seconds: float,
     dialog: Dialog | None = None,
     file: BinaryIO | None = None,
+    meanwhile: Callable[[], object] | None = None,
 ) -> int:
     """Run `command` in a new session and return its exit code.
 
     `seconds` is the longest silence, as a local fallback; the host enforces the real deadline. Raises SessionRefusedError
     if the command did not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only
-    once it is ready. The content of `file` follows it.
+    once it is ready. The content of `file` follows it. `meanwhile` is called once, as soon as the command is on its way.
     """
     try:
         for _ in session.relay(command, stdout, stderr, seconds):
@@ -180,6 +181,9 @@ def execute(
             if (stdin or file) and is_ready:
                 threading.Thread(target=session.send_input, args=(stdin, file), daemon=True).start()
                 stdin, file = b"", None
+            if meanwhile and is_ready:
+                meanwhile()
+                meanwhile = None
         return session.wait(seconds)
     finally:
         session.close()

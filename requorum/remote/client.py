@@ -79,6 +79,13 @@ class _Call:
     mark: str = field(default_factory=wire.new_mark)
     has_private_output: bool = True
     route: sudo_log.Route | None = None
+    parts: tuple[str, ...] = ()
+    """The commands of a batch, which the journal records one by one."""
+
+    def redact_ahead(self) -> None:
+        """Fill the cache of `recorded_command` while the host works, so that the next command need not wait for it."""
+        for command in self.parts or (self.shown,):
+            recorded_command(command)
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,7 +308,7 @@ class Remote:
         private = VARIABLE if self.etcd_login.password else ""
         script = wire.batch(tuple(jobs.values()), mark=mark, seconds=seconds, private=private)
         # The batch outlives each of its commands, which may take two seconds to be killed.
-        call = _Call(next(iter(commands.values()), ""), script, seconds + 4, mark=mark)
+        call = _Call(next(iter(commands.values()), ""), script, seconds + 4, mark=mark, parts=tuple(commands.values()))
         stdout = CappedBuffer(2 * OUTPUT_BYTES)
         began = time.monotonic()
         try:
@@ -546,7 +553,15 @@ class Remote:
                 cleanup.callback(pool.release, channel)
                 began = time.monotonic()
                 exit_code = execute(
-                    channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog, file=call.file
+                    channel,
+                    command,
+                    stdin,
+                    stdout=out,
+                    stderr=err,
+                    seconds=wait,
+                    dialog=dialog,
+                    file=call.file,
+                    meanwhile=call.redact_ahead,
                 )
             except SessionRefusedError as error:
                 raise not_started(self.name, str(error), error.advice) from None

@@ -9,7 +9,7 @@ from requorum.bundle import shell_script
 SYNC_PROGRAM = """bash --norc -c 'sync "$@"' sync"""
 """Use this in place of `sync` after `xargs` or `find -exec`, which cannot call a shell function."""
 
-_CALL = re.compile(r"(?<![\w-])sync ")
+_CALL = re.compile(r"sync (?<![\w-]sync )")  # A pattern that begins with plain text is found many times faster.
 
 
 def with_sync(script: str) -> str:

@@ -389,3 +389,12 @@ def test_a_login_shell_that_is_not_posix_is_named(start_sshd: Start, connect_to:
     with pytest.raises(RemoteError) as caught:
         connect_to(start_sshd(force=fake).host(sudo=True)).run("true")
     assert caught.value.found.endswith(f"is {shell}, which Requorum does not support")
+
+
+def test_a_command_is_redacted_while_it_runs(remote: Remote, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def redact(command: str) -> str:
+        (tmp_path / "redacted").touch()
+        return command
+
+    monkeypatch.setattr("requorum.remote.client.recorded_command", redact)
+    assert remote.run(f"until [ -e {tmp_path}/redacted ]; do sleep 0.01; done", seconds=10).exit == 0
