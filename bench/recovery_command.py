@@ -147,11 +147,12 @@ def _shown(who: str, leg: RecoveryLeg) -> RecoveryLeg:
 def _compare(ours: Sequence[RecoveryLeg], others: Sequence[RecoveryLeg]) -> None:
     print_table("The other checkout, in its quickest round:", min(others, key=lambda one: one.seconds).spent)
     say("\nThis checkout / the other, in seconds:")
-    for field in ("first_write", "without_writes", "full_membership", "seconds", "cpu"):
+    until_first_write = ("first_write", "cpu_to_first_write", "hosts_cpu_to_first_write")
+    for field in (*until_first_write, "without_writes", "full_membership", "seconds", "cpu"):
         here, there = ([getattr(one, field) for one in legs] for legs in (ours, others))
         this, other = statistics.median(here), statistics.median(there)
         say(
-            f"{field:>17}  median {this:.1f} / {other:.1f} = {this / other:.2f}, best {min(here):.1f} / {min(there):.1f}"
+            f"{field:>25}  median {this:.1f} / {other:.1f} = {this / other:.2f}, best {min(here):.1f} / {min(there):.1f}"
         )
 
 

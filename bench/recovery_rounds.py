@@ -10,13 +10,13 @@ from functools import partial
 from itertools import chain
 from pathlib import Path
 
-from bench import floor, memory, runbook, steps, tail, writes
+from bench import cpu, floor, memory, runbook, steps, tail, writes
 from bench.filled import Filled
 from bench.rounds import Leg, settle
 from bench.steps import Spent
 from bench.timed import PROJECT, Timed, timed
 from bench.writes import Writes
-from lab import LabError, wait, writer
+from lab import LabError, machine, wait, writer
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
@@ -55,6 +55,10 @@ class RecoveryLeg(Leg):
     """The same after the first write, so that a peak before the forced start does not hide a later one."""
     data_errors: tuple[str, ...]
     """Lost writes and differences. Only the bare commands may have any, and only after a power loss."""
+    cpu_to_first_write: float
+    """CPU seconds on the control node."""
+    hosts_cpu_to_first_write: float
+    """CPU seconds on all hosts together, including those of etcd."""
 
 
 class Bench:
@@ -103,7 +107,8 @@ class Bench:
         bumps: bool = False,
     ) -> RecoveryLeg:
         load = settle()
-        with memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self._members) as client:
+        hosts_cpu = cpu.of_groups([machine.group(self.lab.record, host) for host in self._members])
+        with hosts_cpu, memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self._members) as client:
             done = recover()
             # The bare commands may end before the client has reached the last member.
             wait.until(lambda: all(client.times.values()), "every member has acknowledged a write", 15)
@@ -126,6 +131,8 @@ class Bench:
             etcd_memory=etcd.peak(),
             etcd_memory_serving=serving,
             data_errors=self._verify([*earlier, *client.acknowledged], bumps=bumps),
+            cpu_to_first_write=done.cpu_samples.peak(until=done.began + first_write) / 1e6,
+            hosts_cpu_to_first_write=hosts_cpu.peak(until=done.began + first_write) / 1e6,
         )
 
     def _break_cluster(self) -> list[Write]:

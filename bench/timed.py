@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench import memory
+from bench import cpu, memory
 from lab import cgroups
 from lab.errors import LabError
 
@@ -30,6 +30,7 @@ class Timed:
     cpu: float
     memory: memory.Samples
     output: str
+    cpu_samples: memory.Samples
 
 
 def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> Timed:
@@ -40,7 +41,7 @@ def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> 
     # Imitate an operator's shell: drop the variables of any parent pytest, and let Python cache bytecode.
     others = ("PYTEST_", "REQUORUM_RUN", "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(others)}
-    with _own_group() as (group, directory), memory.of_group(group) as samples:
+    with _own_group() as (group, directory), memory.of_group(group) as samples, cpu.of_groups([group]) as cpu_samples:
         enter = f'echo 0 > {shlex.quote(str(directory / "cgroup.procs"))} && exec "$@"'
         began, clock = time.time(), time.monotonic()
         try:
@@ -57,11 +58,11 @@ def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> 
         except subprocess.TimeoutExpired as error:
             raise LabError(f"timed out after {PATIENCE:g} s: {' '.join(command)}") from error
         seconds = time.monotonic() - clock
-        usage = dict(line.split() for line in (directory / "cpu.stat").read_text(encoding="ascii").splitlines())
+        cpu_seconds = cpu.read_microseconds(directory) / 1e6
     if done.returncode != exits:
         output = "\n".join((done.stdout + done.stderr).splitlines()[-40:])
         raise LabError(f"exit code {done.returncode}, {exits} was expected: {' '.join(command)}\n{output}")
-    return Timed(began, seconds, int(usage["usage_usec"]) / 1e6, samples, done.stdout)
+    return Timed(began, seconds, cpu_seconds, samples, done.stdout, cpu_samples)
 
 
 @contextmanager

@@ -17,7 +17,7 @@ from lab import LabError
 from requorum.audit.journal.file import Entry
 from requorum.audit.journal.records import CommandRan, StepBegan, StepEnded
 
-BARE = RecoveryLeg(10, 1, 20_000_000, 0, (), 4, 5, (), 6, 9, 100_000_000, 50_000_000, ())
+BARE = RecoveryLeg(10, 1, 20_000_000, 0, (), 4, 5, (), 6, 9, 100_000_000, 50_000_000, (), 1, 2)
 
 
 def test_time_without_writes_has_the_first_write_and_every_later_gap() -> None:

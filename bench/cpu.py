@@ -1,0 +1,22 @@
+"""Read the CPU time of control groups."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from bench.memory import Samples
+from lab import cgroups
+
+
+def read_microseconds(directory: Path) -> int:
+    """Return the CPU time that a group and its subgroups have used since it was created."""
+    lines = (directory / "cpu.stat").read_text(encoding="ascii").splitlines()
+    return int(dict(line.split() for line in lines)["usage_usec"])
+
+
+def of_groups(groups: Sequence[str]) -> Samples:
+    """Sample the microseconds that these groups use from now on. `peak(until=...)` then gives the total up to a time."""
+    directories = [cgroups.trees()[0] / group for group in groups]
+    before = sum(map(read_microseconds, directories))
+    return Samples(lambda: sum(map(read_microseconds, directories)) - before)
