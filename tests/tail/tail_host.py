@@ -24,6 +24,7 @@ from requorum.remote import RemoteError
 from requorum.remote.watch import with_watch
 from tests.tail.tail_cluster import Etcd
 from tests.unit.builders import conf, facts
+from tests.unit.local_shell import StreamsByFetch
 
 PREDICTED, NOTHING, REFUSED, UNLIKE = "as predicted", "nothing to keep", "refused", "MISMATCH"
 
@@ -35,7 +36,7 @@ class CommandResult:
     stderr: str
 
 
-class LocalHost:
+class LocalHost(StreamsByFetch):
     """The part of Remote that committing a WAL needs. Its scripts cannot see this machine's other processes.
 
     `around` is a command prefix for each script.

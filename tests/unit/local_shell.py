@@ -29,8 +29,21 @@ class Said:
     command: str = ""
 
 
+class StreamsByFetch:
+    """Gives a fake host the method `stream`, which passes on what its `fetch` receives."""
+
+    def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
+        self.announced_size = size
+        with tempfile.TemporaryDirectory() as directory:
+            self.fetch(script, received := Path(directory, "received"), seconds=seconds)
+            sink = open_sink()
+            with received.open("rb") as file:
+                while block := file.read(100_000):
+                    sink.write(block)
+
+
 @dataclass
-class LocalShell:
+class LocalShell(StreamsByFetch):
     """Run scripts with bash, and record them."""
 
     name = "localhost"
@@ -60,15 +73,6 @@ class LocalShell:
         with to.open("wb") as stream:
             subprocess.run(["bash"], input=script.encode(), stdout=stream, timeout=seconds, check=True)
         return ""
-
-    def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
-        """Pass on what `fetch` receives, so that a subclass need override only that."""
-        with tempfile.TemporaryDirectory() as directory:
-            self.fetch(script, received := Path(directory, "received"), seconds=seconds)
-            sink = open_sink()
-            with received.open("rb") as file:
-                while block := file.read(100_000):
-                    sink.write(block)
 
 
 @cache

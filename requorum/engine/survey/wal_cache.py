@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from mmap import ACCESS_READ
+from pathlib import Path
 from typing import IO
 
 from requorum.etcd.storage.data_dir import WalScan
@@ -25,6 +26,8 @@ from requorum.etcd.storage.wal.decode import Content, Padded, release
 from requorum.facts.state import wal_files
 from requorum.facts.state.wal_files import NO_STAMP, Header, Known
 from requorum.remote import Remote, RemoteError, temp_directory, transfer
+from requorum.remote.atomic_file import atomic_file
+from requorum.remote.channel import Sink
 from requorum.remote.watch import watch_read
 
 STALL_SECONDS = 300
@@ -44,8 +47,13 @@ class Segment:
         """The number of leading bytes that etcd would not write again."""
         self._digest, self._hashed = hashlib.sha256(), 0
 
-    def known(self) -> Known:
-        """Return what the host needs to tell which bytes are new."""
+    def known(self, *, is_closed: bool = False) -> Known:
+        """Return what the host needs to tell which bytes are new.
+
+        etcd never appends to a closed segment, so its stamp is enough. If that changes, the host sends all of it again.
+        """
+        if is_closed and self.header.stamp != NO_STAMP:
+            return Known(self.header.name, self.header.stamp, self.header.used, length=0, sha256="")
         if self._hashed > self.stable:
             self._digest, self._hashed = hashlib.sha256(), 0
         while block := os.pread(self.file.fileno(), min(_BLOCK, self.stable - self._hashed), self._hashed):
@@ -80,6 +88,10 @@ class WalCopy:
     scans: dict[tuple[str, ...], WalScan] = field(default_factory=dict)
     """What has been parsed, by the names of the segments that were read together."""
     lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def known(self) -> list[Known]:
+        newest = max(self.files, default="")
+        return [segment.known(is_closed=name != newest) for name, segment in self.files.items()]
 
     def receive(self, stream: IO[bytes]) -> tuple[str, ...]:
         """Apply the output of `wal_files.command`, and return the names of its segments. Raises ValueError and OSError."""
@@ -122,9 +134,9 @@ def segments(
         if not is_private and (state := _inherited.pop((remote.name, wal_dir), None)):
             _adopt(copy, state)
         sent = directory / "wal"
-        command = wal_files.command(wal_dir, newest, [one.known() for one in copy.files.values()])
+        command = wal_files.command(wal_dir, newest, copy.known())
         size = min(written, max(0, newest - len(copy.files)) * SEGMENT_BYTES)
-        remote.fetch(watch_read("Fetch the WAL", size, command), sent, seconds=STALL_SECONDS, size=size)
+        _download(remote, watch_read("Fetch the WAL", size, command), sent, size)
         try:
             with sent.open("rb") as file:
                 names = copy.receive(transfer.received(file))
@@ -144,6 +156,18 @@ def segments(
         yield [(one.header.name, opened.enter_context(_mapped(one.file, one.header.used))) for one in files], scan
         if files and scan.offset:  # etcd appends here, over zeros or a torn record
             files[-1].stable = min(scan.offset, files[-1].header.used)
+
+
+def _download(remote: Remote, script: str, to: Path, size: int) -> None:
+    """Save a script's output. Unlike `Remote.fetch`, this computes no SHA-256, because each WAL record has a checksum."""
+    with atomic_file(to, sync=False) as file:
+
+        def open_sink() -> Sink:
+            file.seek(0)
+            file.truncate()
+            return file
+
+        remote.stream(script, open_sink, seconds=STALL_SECONDS, size=size, to=to)
 
 
 def _copy_of(key: tuple[str, str]) -> WalCopy:

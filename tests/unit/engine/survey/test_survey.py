@@ -38,7 +38,7 @@ from tests.unit.builders import (
 )
 from tests.unit.etcd.units import RHEL, VENDOR, unit
 from tests.unit.facts.fake_systemd_host import printed_files
-from tests.unit.local_shell import LocalShell
+from tests.unit.local_shell import LocalShell, StreamsByFetch
 from tests.unit.pods import pod_unit
 
 
@@ -249,7 +249,7 @@ def test_malformed_initial_cluster_is_refused_with_its_line() -> None:
 
 
 @dataclass
-class Slow:
+class Slow(StreamsByFetch):
     """A remote with an unreadable database, on which fetching the WAL fails or returns nothing."""
 
     error: RemoteError | None

@@ -56,7 +56,6 @@ class Member(LocalShell):
 
     def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         super().fetch(f"PATH={self.stands_in}:$PATH\n{script}" if self.stands_in else script, to, seconds=seconds)
-        self.expected = size
         self.transferred = to.stat().st_size
         return ""
 
@@ -108,9 +107,22 @@ def test_only_new_records_are_sent_and_parsed(member: Member, parsed: list[int],
 def test_a_bulk_transfer_is_announced_only_for_the_first_read(member: Member) -> None:
     large = replace(DB, size=2 << 30)
     member.read(large)
-    assert member.expected == 2 * wal_cache.SEGMENT_BYTES
+    assert member.announced_size == 2 * wal_cache.SEGMENT_BYTES
     member.read(large)
-    assert member.expected == 0
+    assert member.announced_size == 0
+
+
+def test_a_closed_segment_is_not_hashed_and_is_sent_again_if_touched(member: Member) -> None:
+    member.stands_in = stand_in(member.wal.parent / "bin", "date", "echo $(($(/bin/date +%s) + 60))")
+    first = member.read()
+    closed, newest = list(wal_cache._copies.values())[-1].known()
+    assert closed.length == 0
+    assert newest.length > 0
+    assert member.read() == first
+    assert member.transferred < 400
+    os.utime(member.wal / FIRST, (1, 1))
+    assert member.read() == first
+    assert member.transferred > (member.wal / FIRST).stat().st_size
 
 
 @pytest.mark.parametrize("position", [0, 1])

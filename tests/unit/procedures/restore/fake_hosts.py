@@ -21,9 +21,10 @@ from requorum.remote import RemoteError
 from requorum.remote.local import LocalRunner
 from requorum.salvage.sources import Replay, Sources
 from tests.unit.builders import DEAF, conf, facts, inventory, machine
+from tests.unit.local_shell import StreamsByFetch
 
 
-class FakeRemote(LocalRunner):
+class FakeRemote(LocalRunner, StreamsByFetch):
     """Runs a host's read-only scripts with the local bash."""
 
     def run(self, script, *, seconds=30, clients_data=False):
