@@ -114,7 +114,7 @@ class CopyTree(Change):
         ask = f'[ -z "$before" ] || [ -n "$etcd_login" ] || exec {{asking}}< <({hash_keys})'
         return f"""set -o pipefail
 {DIGEST}{_STATUS}{_ALL_SUMS}
-local wal_sums=
+local hashing_wal=
 local before hashing db_sum asking= flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
 mkdir -p "$(dirname {to})" || return 1
 listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
@@ -162,7 +162,7 @@ copy() {{
   local attempt output db={source}/{_DATABASE} db_copy={part}/{_DATABASE}
   for attempt in 1 2 3 4 5; do
     [ -z "$flushing" ] || wait "$flushing"
-    before= asking= flushing= hashed= wal_sums=
+    before= asking= flushing= hashed= hashing_wal=
     rm -rf {part} && mkdir -m 0700 {part} || return 1
     # File times are coarse: a write soon after the previous one may not change them. Such a database is compared instead.
     [ ! -f "$db" ] || [ $(($(date +%s) - $(stat -L -c %Z "$db"))) -le 2 ] || before=$(stamp "$db")
@@ -177,9 +177,8 @@ copy() {{
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
     [ ! -f "$db_copy" ] || {{ flush & flushing=$!; }}
     {check if self.saves_status else ""}
-    if [ -d {part}/member/wal ]; then  # the database is still being hashed and flushed
-      wal_sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums -path {_WAL}) || return 1
-    fi
+    # The comparison must not wait for this hash, because etcd could write to its database meanwhile.
+    [ ! -d {part}/member/wal ] || exec {{hashing_wal}}< <({{ cd {part} && all_sums -path {_WAL} && echo complete; }} 2>/dev/null)
     rq_watch_read "Verify the copy" {self.size} is_unchanged && return 0
   done
   echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
@@ -193,12 +192,16 @@ is_unchanged() {{
 }}
 flush() {{ find {part} -type f -print0 | xargs -0 -r {SYNC_PROGRAM}; }}
 seal() {{
-  local sums record
+  local sums record wal_sums= unhashed=(! -path "./$hashed")
   if [ -n "$asking" ] && record=$(cat <&"$asking") && [ -n "$record" ] && [ -n "$hashed" ] &&
     [ "$(stamp {source}/{_DATABASE})" = "$before" ]; then
     {{ stamp {part}/{_DATABASE} && echo "$record"; }} > {part}/{KEYS_HASH} || return 1
   fi
-  sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums ! -path "./$hashed" ! -path {_WAL}) || return 1
+  if [ -n "$hashing_wal" ] && record=$(cat <&"$hashing_wal") && [[ $record == *complete ]]; then
+    wal_sums=${{record%complete}}
+    unhashed+=(! -path {_WAL})
+  fi
+  sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums "${{unhashed[@]}}") || return 1
   sums+=$'\\n'$wal_sums
   [ -z "$hashed" ] || sums+=$'\\n'"$db_sum  ./$hashed"
   if [ -n "$checking" ] && record=$(cat <&"$checking") && [[ $record == *complete ]]; then

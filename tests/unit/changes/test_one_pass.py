@@ -50,6 +50,26 @@ exec /usr/bin/openssl "$@\""""
     assert is_intact(tmp_path / "copy")
 
 
+def test_the_comparison_does_not_wait_for_the_hash_of_the_wal(tmp_path: Path, source: Path) -> None:
+    """The fake openssl waits for the comparison, and then writes to the database as a restarting etcd would."""
+    (source / "member/wal/0.wal").write_bytes(bytes(2 << 20))
+    fakes, compared = tmp_path / "bin", tmp_path / "compared"
+    stand_in(fakes, "date", "echo 0")  # The database counts as recently written.
+    stand_in(fakes, "cmp", f'/usr/bin/cmp "$@" && touch {compared}')
+    wait = f"until [ -e {compared} ] || [ $SECONDS -gt 10 ]; do sleep 0.01; done"
+    stand_in(fakes, "openssl", f'{wait}; echo more >> "{source}/member/snap/db"; exec /usr/bin/openssl "$@"')
+    assert CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(fakes))
+    assert is_intact(tmp_path / "copy")
+
+
+def test_an_unreadable_copy_of_the_wal_fails_the_backup(tmp_path: Path, source: Path) -> None:
+    (source / "member/wal/0.wal").write_bytes(bytes(2 << 20))
+    fakes = stand_in(tmp_path / "bin", "openssl", "echo Input/output error >&2; exit 1")
+    with pytest.raises(ChangeFailedError, match="Input/output error"):
+        CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(fakes))
+    assert not list(tmp_path.glob("copy*"))
+
+
 def test_a_write_that_keeps_size_and_modification_time_is_noticed(tmp_path: Path, source: Path) -> None:
     db, once = source / "member/snap/db", tmp_path / "once"
     write = f'touch -r "{db}" {once}; printf X | dd of="{db}" conv=notrunc status=none; touch -r {once} "{db}"'
