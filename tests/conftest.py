@@ -40,6 +40,15 @@ def pytest_collection_modifyitems(items):
     return result
 
 
+@pytest.fixture(autouse=True)
+def _restore_signal_handlers():
+    """A command that runs in this process may end with the stop signals ignored. Later tests' children would inherit that."""
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    yield
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
+
+
 @pytest.fixture(scope="module")
 def _s3_server(tmp_path_factory):
     from lab import s3
