@@ -385,7 +385,7 @@ def change_a_value(lab: Lab, host: str) -> None:
 
 def replaces_other_data(lab: Lab, host: str, writes: Iterable[Write]) -> None:
     """Assert that a run replaces this host's healthy member because one of its values differs."""
-    says = [f"{host}.example.com has to be replaced", "another value than on"]
+    says = [f"{host}.example.com: The member has to be replaced", "another value than on"]
     assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded", says=says)
     assert_cluster_complete(lab, writes)
 

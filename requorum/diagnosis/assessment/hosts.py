@@ -69,7 +69,7 @@ class Assessment:
     """An abort must not start it: it could lead a kept member, drop its peers, or serve an empty cluster."""
 
     def __str__(self) -> str:
-        return f"{self.host} has to be replaced. {self.reason} {self.evidence}".rstrip()
+        return f"{self.host}: The member has to be replaced. {self.reason} {self.evidence}".rstrip()
 
 
 def assess_discarded(selection: Selection) -> list[Assessment]:

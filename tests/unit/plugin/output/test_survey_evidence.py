@@ -1,0 +1,22 @@
+"""The evidence below the members table."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from requorum.diagnosis.assessment.hosts import Assessment, Standing
+from requorum.diagnosis.verdict.diagnose import diagnose
+from requorum.engine.run import Run
+from requorum.plugin.output.layout import flatten
+from requorum.plugin.output.survey import describe_survey
+from tests.unit.builders import healthy, inventory, name, survey
+
+
+def test_members_that_are_replaced_for_one_reason_share_a_paragraph(tmp_path):
+    run = Run("recovery", inventory(), tmp_path, "r1", "ada@desk", 1, (), recovery="r1")
+    run.survey = survey(healthy(0), healthy(1), healthy(2))
+    proof = tuple(str(Assessment(name(n), Standing.APART, reason="It has other data.")) for n in (1, 2))
+    run.diagnosis = replace(diagnose(run.inventory, run.survey), proof=proof)
+    shown = flatten("\n".join(text for text, _ in describe_survey(run, is_brief=True)))
+    assert f"{name(1)}, {name(2)}: The member has to be replaced." in shown
+    assert shown.count("It has other data.") == 1
