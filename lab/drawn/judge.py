@@ -75,6 +75,16 @@ def follow(recover: Callable[[Flags], Command], flags: Flags = ()) -> list[Comma
     return [first, recover(flags)]
 
 
+def choose_right_data(refusal: Command, corrupt: Sequence[Host]) -> Flags:
+    """Act as an operator who has read the differing keys. Return the offered flags that keep no `corrupt` host, if any."""
+    if refusal.code != REFUSED or "[members-differ]" not in refusal.output:
+        return ()
+    for advice in find_advice(refusal.output, refusal.flags):
+        if isinstance(advice, Recover) and not any(host.name in advice.flags for host in corrupt):
+            return advice.flags
+    return ()
+
+
 def follow_all(recover: Callable[[Flags], Command], paste: Callable[[Subcommand | Shell], None]) -> Command:
     """Act as an operator who tries every printed command once, and return the last run of the main command.
 

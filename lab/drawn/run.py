@@ -125,6 +125,9 @@ def _operate(members: Members, written: Written, terminal: Terminal) -> Outcome:
 def _end_other_faults(members: Members, written: Written, terminal: Terminal) -> Iterator[str]:
     """Recover with at most two commands, and yield what is wrong."""
     last = judge.follow(terminal.recover)[-1]
+    corrupt = members.having("corrupt")
+    if corrupt and len(terminal.recoveries) == 1 and (choice := judge.choose_right_data(last, corrupt)):
+        last = terminal.recover(choice)
     if blocked := members.having("blocked"):
         if not judge.names_blocked_port(last, blocked):
             yield "no refusal names the blocked hosts and their port"

@@ -9,7 +9,7 @@ from requorum import bundle
 from requorum.decisions import Decisions
 from requorum.diagnosis.assessment.hosts import DAMAGED_MAY_HAVE_MORE, REQUESTED
 from requorum.diagnosis.assessment.means import REPLACE
-from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_COMPARED
+from requorum.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
 from requorum.diagnosis.preflight.capacity import CORRUPT, has_alarm
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.restart import RestartPlan
@@ -56,7 +56,7 @@ class ReplaceMembers(Repair):
         details |= {f"ahead {name}": HAS_MORE for name in ahead}  # A resumed run must still report the loss.
         in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
         loss = found.possible_loss
-        if loss and {HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
+        if loss and {HAS_MORE, NOT_CHOSEN, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
             loss = replace(loss, has_replaced_writes=True)
         return replace(
             found,
@@ -81,7 +81,7 @@ class ReplaceMembers(Repair):
         if self._has_alarm:
             yield Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so etcd refuses every write.")
         for one in self.run.current_diagnosis.replaced:
-            if one.reason in (DIFFERS, HAS_MORE, NOT_COMPARED):
+            if one.reason in (DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED):
                 yield Problem("members-differ", one.host, one.reason)
             elif one.reason != REQUESTED:
                 yield Problem("data-damaged", one.host, f"{one.reason} {one.evidence}".strip())

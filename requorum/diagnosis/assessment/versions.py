@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from requorum.decisions import Decisions
+from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.assessment.means import REPLACE, recorded_details
 from requorum.diagnosis.assessment.origins import revision_of
 from requorum.diagnosis.preflight.capacity import CORRUPT
@@ -22,6 +22,7 @@ from requorum.problems import Evidence, Problem
 
 DIFFERS = "Its data differs from that of the members that stay."
 HAS_MORE = "Its data differs, and may include writes that the members that stay lack."
+NOT_CHOSEN = "Its data differs from the chosen data, and no majority shows which is right."
 NOT_COMPARED = "It is down while the members' data is in doubt, so its own cannot be compared."
 
 
@@ -50,7 +51,8 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
         return Disagreement(hosts, evidence, problems=(_no_majority(groups),))
     others = [group for group in groups if group != kept]
     richer = [name for group in others if group == majority or group.ahead_of & set(kept.hosts) for name in group.hosts]
-    rejected = {name: HAS_MORE if name in richer else DIFFERS for group in others for name in group.hosts}
+    reason = DIFFERS if majority else NOT_CHOSEN
+    rejected = {name: HAS_MORE if name in richer else reason for group in others for name in group.hosts}
     if has_alarm or kept != majority:
         rejected |= {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
     is_undecided = richer and not inventory.flag_or_key_accepts_loss
@@ -84,9 +86,13 @@ def _describe(groups: Sequence[Agreement]) -> list[str]:
 
 
 def _no_majority(groups: Sequence[Agreement]) -> Problem:
-    """Return the refusal, with the flags for each version of the data. Its command keeps the one that lacks the least."""
+    """Return the refusal, with the flags for each version of the data.
+
+    It has a command to paste only if exactly one version lacks no writes. Any other command would be a guess.
+    """
     hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
     choices = [Decisions(survivor=name, accept_loss=any(name in one.ahead_of for one in groups)) for name in hosts]
+    lossless = [choice for choice in choices if not choice.accept_loss]
     return Problem(
         "members-differ",
         "",
@@ -96,7 +102,7 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
             *(f"To keep the data of {choice.survivor}, {rerun_with(choice)}." for choice in choices),
             "The members that differ from it are backed up and replaced.",
         ),
-        min(choices, key=lambda choice: choice.accept_loss),
+        lossless[0] if len(lossless) == 1 else UNDECIDED,
         Evidence.CONFLICTING_DATA,
     )
 

@@ -215,6 +215,17 @@ def test_without_a_majority_each_choice_has_a_command() -> None:
     [problem] = repaired(inventory(), *compared((0,), (1,), (2,), ahead=2)).problems
     flags = re.findall(r"`--survivor (.*?)`", problem.remedy)
     assert flags == [f"{name(0)} --accept-loss", f"{name(1)} --accept-loss", name(2)]
+    assert problem.decisions == Decisions(survivor=name(2))
+
+
+def test_a_tie_has_no_command_to_paste_and_its_loss_is_not_called_none() -> None:
+    hosts = [*compared((0,), (2,)), emptied(1)]
+    [problem] = repaired(inventory(), *hosts).problems
+    assert not problem.decisions
+    assert re.findall(r"`--survivor (.*?)`", problem.remedy) == [name(0), name(2)]
+    chosen = repaired(inventory(survivor=0), *hosts)
+    assert chosen.acts
+    assert chosen.loss.startswith("Writes that only the replaced members have are lost.")
 
 
 def test_a_running_member_that_gets_new_certificates_explains_the_quorum() -> None:
