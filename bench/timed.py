@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench import cpu, memory
+from bench.memory import Samples
 from lab import cgroups
 from lab.errors import LabError
 
@@ -28,9 +29,9 @@ class Timed:
     """The Unix time of its start."""
     seconds: float
     cpu: float
-    memory: memory.Samples
+    memory: Samples
     output: str
-    cpu_samples: memory.Samples
+    cpu_samples: Samples
 
 
 def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> Timed:
