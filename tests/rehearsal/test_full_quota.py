@@ -92,11 +92,11 @@ def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None
     lab = labs(release=release)
     writes = out_of_space(lab, is_live=False)
     kill_after(lab, "SaveSnapshot")
-    assert_repaired(run(lab, "--abort"), "unfinished", "ABORTED")
+    assert_repaired(run(lab, "--abort"), "restartable", "ABORTED")
     started = metric(lab, "process_start_time_seconds")
     with Load(lab, 1, random.Random(1)) as load:
         kill_after(lab, "Defragment")
-        assert_outcome(run(lab, "--abort"), exit=6, outcome="refused", verdict="unfinished", says=["[abort-too-late]"])
+        assert_outcome(run(lab, "--abort"), exit=6, outcome="refused", verdict="restartable", says=["[abort-too-late]"])
         done = run(lab)
         assert_repaired(done, "unfinished", "drop all old revisions", "REPAIRED", "3 of 3 members")
         load.wait_for(10)
