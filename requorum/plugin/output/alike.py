@@ -15,6 +15,7 @@ from requorum.remote import CONTROL_NODE_LABEL
 _INCIDENTAL = re.compile(
     r"\d\d:\d\d:\d\d(\.\d+)?|\"ts\":[\d.]+"  # times
     r"|(?<=\w)\[\d+\]|\b(pid|PID|process)[ =]\d+"  # process IDs
+    r"|(?<=is activating \()[a-z-]+|\d+(?= times in a row)"  # the phase and the length of a crash loop
     r"|(?<=--survivor )[\w.-]+"  # the survivor, which is the own name of one host
     r"|\b\d+(\.\d+){3}(:\d{5})?|\[[\da-f]*:[\da-f:]+\](:\d{5})?"  # addresses, with any ephemeral port
 )

@@ -7,6 +7,7 @@ from dataclasses import replace
 from requorum.diagnosis.assessment.hosts import Assessment, Standing
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
+from requorum.plugin.output.alike import merge_alike
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.survey import describe_survey
 from tests.unit.builders import healthy, inventory, name, survey
@@ -20,3 +21,9 @@ def test_members_that_are_replaced_for_one_reason_share_a_paragraph(tmp_path):
     shown = flatten("\n".join(text for text, _ in describe_survey(run, is_brief=True)))
     assert f"{name(1)}, {name(2)}: The member has to be replaced." in shown
     assert shown.count("It has other data.") == 1
+
+
+def test_members_at_different_points_of_a_crash_loop_share_a_paragraph():
+    starting = "etcd is activating (start). It has ended like that 2 times in a row."
+    waiting = "etcd is activating (auto-restart). It has ended like that 3 times in a row."
+    assert merge_alike([("m0", starting), ("m2", waiting)]) == [("m0 (likewise m2)", starting)]
