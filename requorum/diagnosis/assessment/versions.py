@@ -88,7 +88,7 @@ def _describe(groups: Sequence[Agreement]) -> list[str]:
 def _no_majority(groups: Sequence[Agreement]) -> Problem:
     """Return the refusal, with the flags for each version of the data.
 
-    It has a command to paste only if exactly one version lacks no writes. Any other command would be a guess.
+    It has a command to paste only if exactly one version has all writes. Any other command would be a guess.
     """
     hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
     choices = [Decisions(survivor=name, accept_loss=any(name in one.ahead_of for one in groups)) for name in hosts]
