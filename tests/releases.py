@@ -5,7 +5,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-FIRST, SECOND, THIRD, FOURTH, FIFTH = RELEASES = ("ca055b3", "beb47358", "a9134f2f", "f2f98ca6", "644bc64f")
+RELEASES = ("ca055b3", "beb47358", "a9134f2f", "f2f98ca6", "644bc64f", "57391da8")
+FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = RELEASES
 PROJECT = Path(__file__).parents[1]
 
 

@@ -47,7 +47,7 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.test_bump import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
 from tests.rehearsal.test_full_quota import out_of_space
 from tests.rehearsal.test_replace_members import tear_a_page
-from tests.releases import FIFTH, FIRST, FOURTH, SECOND, THIRD
+from tests.releases import FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -59,7 +59,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@sampled(FIRST, FIFTH)
+@sampled(FIRST, SIXTH)
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
@@ -85,7 +85,7 @@ def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Rel
     assert not_undone(before, lab3.checksums()) == []
 
 
-@sampled(FIRST, always=FIFTH)
+@sampled(FIRST, always=SIXTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -102,7 +102,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIRST, FIFTH)
+@sampled(FIRST, SIXTH)
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
@@ -125,7 +125,7 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
-@sampled(SECOND, FIFTH, since=SECOND)
+@sampled(SECOND, SIXTH, since=SECOND)
 def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(
     lab3: Lab, release: Release, tmp_path: Path
 ) -> None:
@@ -203,7 +203,7 @@ def test_a_repair_that_the_release_began_is_aborted_or_resumed(
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIFTH, since=FOURTH)
+@sampled(SIXTH, since=FOURTH)
 def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release, tmp_path: Path) -> None:
     writes, seen = written(lab3, 20), lose_ahead_of_survivor(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
@@ -230,7 +230,7 @@ def test_an_early_bump_that_the_release_began_is_resumed(lab3: Lab, release: Rel
     assert bumps_on(lab3, SURVIVOR) == 1
 
 
-@sampled(FIFTH, since=FOURTH)
+@sampled(SIXTH, since=FOURTH)
 def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     """After the compaction, the old keys must come from the snapshot that the release saved."""
     original, host = fill(lab3), lab3.hosts[0]
@@ -247,7 +247,7 @@ def test_an_undelete_that_the_release_began_is_resumed(lab3: Lab, release: Relea
     assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-@sampled(FIFTH, since=FOURTH)
+@sampled(SIXTH, since=FOURTH)
 def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, release: Release) -> None:
     original = with_damaged_pages(lab3)
     before = lab3.checksums()

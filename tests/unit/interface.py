@@ -14,7 +14,7 @@ import inspect
 import json
 import re
 from collections.abc import Callable, Iterator
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import lab.cli
@@ -23,9 +23,11 @@ from requorum.audit.integrity import verify
 from requorum.audit.report import summary
 from requorum.audit.report.builder import build_report
 from requorum.inventory import hints
+from requorum.inventory import statefulset as statefulset_inventory
 from requorum.plugin import fixtures, hooks, outcome
+from requorum.statefulset import api as statefulset_api
 from tests.releases import PROJECT
-from tests.unit.docs.test_step_table import names_of
+from tests.unit.docs.test_step_table import DIRECTORIES, names_of
 
 
 def interface() -> dict[str, Any]:
@@ -41,16 +43,22 @@ def interface() -> dict[str, Any]:
             r"^### ([a-z0-9-]+)$", (PROJECT / "docs/reference/problems.md").read_text("utf-8"), re.M
         ),
         "summary.json": _summary_fields(),
-        "api": _api_names(),
+        "api": _api_names(api),
+        "statefulset api": _api_names(statefulset_api),
         "fixtures": [name for name, value in vars(fixtures).items() if type(value).__module__ == "_pytest.fixtures"],
-        "steps": [
-            f"{place} {number} {name}" for place in ("runbook", "checks") for number, name in names_of(place).items()
-        ],
+        "steps": [f"{place} {number} {name}" for place in DIRECTORIES for number, name in names_of(place).items()],
     }
-    functions = {name for name in api.__all__ if inspect.isfunction(getattr(api, name))}
-    functions |= {"Problem", "action", "precondition", "postcondition"}
-    signatures = {name: parameters_of(getattr(api, name)) for name in sorted(functions)}
-    return {part: sorted(set(entries)) for part, entries in parts.items()} | {"signatures": signatures}
+    signatures = {"signatures": _signatures(api), "statefulset signatures": _signatures(statefulset_api)}
+    return {part: sorted(set(entries)) for part, entries in parts.items()} | signatures
+
+
+def _signatures(module: ModuleType) -> dict[str, str]:
+    signatures = {}
+    for name in sorted(module.__all__):
+        value = getattr(module, name)
+        if inspect.isfunction(value) or name in ("Problem", "action", "precondition", "postcondition"):
+            signatures[name] = parameters_of(value)
+    return signatures
 
 
 def parameters_of(function: Callable[..., Any]) -> str:
@@ -113,6 +121,8 @@ def _inventory_keys() -> list[str]:
         "etcd.auth.": hints.AUTH_FIELDS,
         "etcd.hosts.NAME.": hints.HOST_FIELDS,
         "masters.hosts.NAME.": hints.CLIENT_FIELDS,
+        "beside statefulset: ": statefulset_inventory.TOP_FIELDS,
+        "statefulset.": statefulset_inventory._FIELDS,
     }
     return [section + key for section, keys in sections.items() for key in keys]
 
@@ -124,10 +134,10 @@ def _summary_fields() -> Iterator[str]:
         yield from (f"{key}.{field.name}" for field in dataclasses.fields(record))
 
 
-def _api_names() -> Iterator[str]:
-    for name in api.__all__:
+def _api_names(module: ModuleType) -> Iterator[str]:
+    for name in module.__all__:
         yield name
-        if isinstance(value := getattr(api, name), enum.EnumMeta):
+        if isinstance(value := getattr(module, name), enum.EnumMeta):
             yield from (f"{name}.{member}" for member in value.__members__)
 
 

@@ -15,6 +15,7 @@ import sys
 import types
 import typing
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 from pkgutil import resolve_name
@@ -37,6 +38,10 @@ UNANNOTATED = {
     "Run.inventory": "requorum.inventory.Inventory",
     "Run.undoing": "requorum._compat._Undoing",
     "Starter.members": list[EtcdMember],
+    "StatefulSet.operations": "requorum.statefulset.operations.Operations",
+    "StatefulSet.run": "requorum.statefulset.run.StatefulSetRun",
+    "StatefulSet.survey": "requorum.statefulset.facts.survey.Survey",
+    "StatefulSet.work": "requorum.statefulset.rules.work.Work",
 }
 """The types of the attributes that have no annotation."""
 
@@ -61,7 +66,7 @@ FOREIGN = Instance(object)
 
 def instance_of(annotation: Any) -> Instance:
     """Return an instance of the annotated type. Of a union, the first alternative is taken."""
-    if typing.get_origin(annotation) in (typing.Union, types.UnionType):
+    if typing.get_origin(annotation) in (typing.Union, types.UnionType, typing.ClassVar):
         annotation = typing.get_args(annotation)[0]
     return Instance(annotation)
 
@@ -70,7 +75,23 @@ def annotation_of(owner: Any, name: str) -> Any:
     """Evaluate one annotation of a function or class. Return None if there is none."""
     owner = inspect.unwrap(owner)
     annotation = getattr(owner, "__annotations__", {}).get(name)
-    return eval(annotation, vars(sys.modules[owner.__module__])) if isinstance(annotation, str) else annotation
+    if not isinstance(annotation, str):
+        return annotation
+    module = sys.modules[owner.__module__]
+    try:
+        return eval(annotation, vars(module))
+    except NameError:
+        return eval(annotation, vars(module), import_for_type_checking(module))
+
+
+@functools.cache
+def import_for_type_checking(module: types.ModuleType) -> dict[str, Any]:
+    """Return the names that a module imports under `if TYPE_CHECKING`."""
+    names: dict[str, Any] = {}
+    for node in ast.parse(inspect.getsource(module)).body:
+        if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING":
+            exec(ast.unparse(node), {"TYPE_CHECKING": True}, names)
+    return names
 
 
 def is_ours(value: Any) -> bool:
@@ -110,7 +131,9 @@ class Checker(ast.NodeVisitor):
         self._expects_strings = expects_strings
         self.faults: set[str] = set()
         self.checked = 0
-        self._path, self._globals, self._locals = path, vars(module), dict[str, Any]()
+        self._path = path
+        self._globals = vars(module) | import_for_type_checking(module)
+        self._locals: dict[str, Any] = {}
         tree = ast.parse(path.read_text(encoding="utf-8"))
         classes = [self._globals[node.name] for node in tree.body if isinstance(node, ast.ClassDef)]
         self._instances = {own: types.SimpleNamespace(**vars(own)) for own in classes}
@@ -152,6 +175,17 @@ class Checker(ast.NodeVisitor):
         self._locals = outer
         return UNKNOWN
 
+    def visit_ImportFrom(self, node: ast.ImportFrom) -> None:
+        if node.col_offset:  # Loading the module has not run the imports inside its functions.
+            for alias in node.names:
+                self._locals[alias.asname or alias.name] = resolve_name(f"{node.module}.{alias.name}")
+
+    def visit_BinOp(self, node: ast.BinOp) -> Any:
+        self.visit(node.right)
+        if self.visit(node.left) == Instance(Path):
+            return Instance(Path)
+        return UNKNOWN
+
     def visit_NamedExpr(self, node: ast.NamedExpr) -> Any:
         self._bind(node.target, self.visit(node.value))
         return self.visit(node.target)
@@ -171,9 +205,13 @@ class Checker(ast.NodeVisitor):
             self.visit(child)
 
     def visit_withitem(self, node: ast.withitem) -> None:
-        enter = getattr(getattr(self.visit(node.context_expr), "type", None), "__enter__", action.__enter__)
-        if node.optional_vars:
-            self._bind(node.optional_vars, instance_of(annotation_of(enter, "return")))
+        value = self.visit(node.context_expr)
+        if not node.optional_vars:
+            return
+        if not ast.unparse(node.context_expr).startswith("closing("):
+            enter = getattr(getattr(value, "type", None), "__enter__", action.__enter__)
+            value = instance_of(annotation_of(enter, "return"))
+        self._bind(node.optional_vars, value)
 
     def visit_ListComp(self, node: Any) -> Instance:
         for generator in node.generators:
@@ -227,6 +265,8 @@ class Checker(ast.NodeVisitor):
             element = element_of(arguments[0]).type
             self._check_argument(node, keywords.get("key"), Callable[[element], Any])
             return Instance(list[element])
+        if called is closing:
+            return arguments[0]
         if called is replace:
             for name in keywords:
                 self._attribute_of(node, arguments[0].type, name)
@@ -295,7 +335,7 @@ class Checker(ast.NodeVisitor):
         if not is_ours(owner):
             if owner.__module__ == "builtins" and owner is not object and not hasattr(owner, name):
                 self._fault(node, f"{owner.__name__} has no attribute {name}")
-            return FOREIGN if owner in (object, str) else UNKNOWN  # A container may hold the library's values.
+            return FOREIGN if owner in (object, str, Path) else UNKNOWN  # A container may hold the library's values.
         if issubclass(owner, testinfra.host.Host) and name in (*testinfra.modules.modules, "check_output"):
             return FOREIGN
         known = UNANNOTATED.get(f"{owner.__name__}.{name}")

@@ -27,10 +27,11 @@ import pytest
 from requorum import _compat, api
 from requorum.engine.roles import LocalRole
 from requorum.plugin.steps.step import ATTRIBUTE
-from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, THIRD, check_out
+from requorum.statefulset.api import On
+from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SIXTH, THIRD, check_out
 from tests.unit.released_steps import Checker
 
-COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159}
+COLLECTED = {FIRST: 88, SECOND: 118, THIRD: 148, FOURTH: 158, FIFTH: 159, SIXTH: 193}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 
@@ -115,10 +116,10 @@ def test_what_the_released_manual_adds_to_the_steps_exists(tmp_path: Path) -> No
 
 def check_roles_and_fixtures(directory: Path) -> None:
     fixtures = {*vars(import_module("requorum.plugin.fixtures")), *vars(load(directory / "conftest.py"))}
-    for path in directory.glob("*/test_*.py"):
+    for path in directory.rglob("test_*.py"):
         for function in vars(load(path)).values():
             if step := getattr(function, ATTRIBUTE, None):
-                assert isinstance(step.on, LocalRole) or api.Role(step.on)
+                assert isinstance(step.on, (LocalRole, On)) or api.Role(step.on)
                 assert set(inspect.signature(function).parameters) <= fixtures, step
 
 

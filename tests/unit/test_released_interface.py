@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from pkgutil import resolve_name
+from types import ModuleType
 from typing import Any
 
 import pytest
 
 from requorum import api
 from requorum.inventory import load
+from requorum.statefulset import api as statefulset_api
 from tests.releases import RELEASES, check_out
 from tests.unit.interface import accepts_old_calls, interface, parameters_of
 
@@ -22,15 +24,21 @@ def recorded(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 def test_nothing_is_removed_or_renumbered(recorded: dict[str, Any]) -> None:
     today = interface()
-    parts = sorted(recorded.keys() - {"api", "signatures"})
+    parts = sorted(recorded.keys() - {"api", "signatures", "statefulset api", "statefulset signatures"})
     assert all(recorded[part] for part in parts)
     assert [f"{part}: {entry}" for part in parts for entry in recorded[part] if entry not in today[part]] == []
 
 
 def test_the_api_has_its_names_and_accepts_the_same_calls(recorded: dict[str, Any]) -> None:
-    for name in recorded["api"]:  # An old name need not stay in `__all__`.
-        resolve_name(f"requorum.api:{name}")
-    pairs = {name: (old, parameters_of(getattr(api, name))) for name, old in recorded["signatures"].items()}
+    assert_compatible(api, recorded["api"], recorded["signatures"])
+    if "statefulset api" in recorded:
+        assert_compatible(statefulset_api, recorded["statefulset api"], recorded["statefulset signatures"])
+
+
+def assert_compatible(module: ModuleType, names: list[str], signatures: dict[str, str]) -> None:
+    for name in names:  # An old name need not stay in `__all__`.
+        resolve_name(f"{module.__name__}:{name}")
+    pairs = {name: (old, parameters_of(getattr(module, name))) for name, old in signatures.items()}
     assert {name: pair for name, pair in pairs.items() if not accepts_old_calls(*pair)} == {}
 
 
@@ -38,7 +46,11 @@ def test_the_api_has_its_names_and_accepts_the_same_calls(recorded: dict[str, An
 def test_the_released_inventories_load(commit: str, tmp_path: Path) -> None:
     paths = sorted(check_out(commit, tmp_path, "inventories").glob("inventories/*.yaml"))
     assert len(paths) >= 5
-    assert all(load(path).etcd.hosts for path in paths)
+    for inventory in map(load, paths):
+        if inventory.kind == "statefulset":
+            assert inventory.target.name
+        else:
+            assert inventory.etcd.hosts
 
 
 @pytest.mark.parametrize(
