@@ -60,9 +60,9 @@ def assert_keeps(now: Any, then: Any) -> None:
 
 def test_the_marker_is_read_whole_at_every_stage(stored: dict[str, Any]) -> None:
     assert len(stored["stages"]) >= 4
-    for annotations in stored["stages"]:
-        [text] = annotations.values()
-        marker = parse_marker(workload(metadata={"annotations": annotations}))
+    for written in stored["stages"]:
+        [text] = written.values()
+        marker = parse_marker(workload(metadata={"annotations": written}))
         assert_keeps(json.loads(marker.text()), json.loads(text))
         assert marker.rebuild.token == stored["token"]
 
