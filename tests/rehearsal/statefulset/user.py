@@ -22,8 +22,9 @@ PROJECT = Path(__file__).parents[3]
 class User:
     """Fills a cluster, writes its inventory, and remembers its keys and its spec."""
 
-    def __init__(self, etcd: Etcd, directory: Path, megabytes: int = 0) -> None:
+    def __init__(self, etcd: Etcd, directory: Path, megabytes: int = 0, checkout: Path = PROJECT) -> None:
         self.etcd = etcd
+        self.checkout = checkout
         self.directory = directory
         self.name = etcd.namespace.name
         self.inventory = directory / "prod.yaml"
@@ -40,7 +41,7 @@ class User:
         return subprocess.Popen(
             [sys.executable, "-m", *arguments],
             cwd=self.directory,
-            env=self.etcd.namespace.environment,
+            env={**self.etcd.namespace.environment, "PYTHONPATH": str(self.checkout)},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -67,7 +68,7 @@ class User:
         return self.python(*self.command(verb, *flags), exit=exit)
 
     def pytest(self, folder: str, *flags: str, exit: int = 0) -> str:
-        arguments = [str(PROJECT / folder), "--inventory=prod.yaml", "--reports=reports", *flags]
+        arguments = [str(self.checkout / folder), "--inventory=prod.yaml", "--reports=reports", *flags]
         return self.python("pytest", *arguments, exit=exit)
 
     def advised(self, start: str) -> list[str]:
