@@ -13,6 +13,7 @@ from requorum.backups.catalog import backups_location, open_backups
 from requorum.diagnosis.preflight.capacity import database_bytes, quota_bytes
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.facts.host import HostFacts
+from requorum.facts.pki.certificates import Certificates
 from requorum.inventory import Inventory
 
 
@@ -63,13 +64,18 @@ def _tolerated_failures(members: Collection[HostFacts]) -> int | None:
 
 
 def _certificate_expiries(facts: HostFacts) -> Iterator[int]:
+    clients = [pem for _, pem in facts.ca.kubeadm.clients] if facts.ca.kubeadm else []
+    return list_expiries(facts.certificates, facts.machine.clock, clients)
+
+
+def list_expiries(certificates: Certificates, now: float, clients: Collection[bytes] = ()) -> Iterator[int]:
     """Yield when each certificate file expires. Expired CAs in a bundle count only if it has no valid one."""
-    files = [(f.pem, f.setting.endswith("ca-file")) for f in facts.certificates.files if "key-file" not in f.setting]
-    files += [(pem, False) for _, pem in facts.ca.kubeadm.clients] if facts.ca.kubeadm else []
+    files = [(f.pem, f.setting.endswith("ca-file")) for f in certificates.files if "key-file" not in f.setting]
+    files += [(pem, False) for pem in clients]
     for pem, is_bundle in files:
         with suppress(ValueError):  # the checks report a file that is missing or not PEM
             ends = [int(one.not_valid_after_utc.timestamp()) for one in x509.load_pem_x509_certificates(pem)]
-            valid = [end for end in ends if end > facts.machine.clock]
+            valid = [end for end in ends if end > now]
             yield min(valid, default=max(ends)) if is_bundle else min(ends)
 
 

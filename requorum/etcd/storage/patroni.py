@@ -10,6 +10,7 @@ from typing import Any
 
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.requests import V2, Put, possible_writes, read_request
+from requorum.etcd.storage.wal.log import Entry
 
 STALE_KEYS = ("leader", "sync", "failover", "failsafe", "config")
 """The keys that decide which node may be the primary. Patroni's next leader writes them again.
@@ -117,6 +118,15 @@ class PatroniFinder:
             for one in possible_writes(request):
                 if isinstance(one, Put):
                     self.add_key(one.key, one.value)
+
+
+def find_after_replay(known: Iterable[PatroniCluster], entries: Iterable[Entry]) -> tuple[PatroniCluster, ...]:
+    """Return the clusters of a snapshot that is made from a database with the `known` ones, and from later entries."""
+    finder = PatroniFinder(known)
+    for entry in entries:
+        if not entry.type:
+            finder.add_entry(entry.data)
+    return tuple(cluster for cluster in finder.clusters if not cluster.is_v2)
 
 
 def json_object(text: bytes) -> dict[str, Any]:

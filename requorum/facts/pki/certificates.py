@@ -257,6 +257,22 @@ class Certificates:
             return ()
         return tuple(sorted(name for name in set(names) if not matches_name(name, names_in(chain[0]))))
 
+    def check_dates(self, now: datetime, *, host: str = "") -> list[Problem]:
+        """Return a problem for each certificate that is not valid at the time `now`, or whose CA is not."""
+        problems = []
+        for pair in PAIRS.values():
+            cert = self.file(pair.cert)
+            chain = self.certificates_in(pair.cert)
+            if cert and chain and not is_valid(chain[0], now):
+                problems.append(validity_problem(host, cert.path, chain[0], now, _RENEW))
+            ca = self.file(pair.ca)
+            bundle = self.certificates_in(pair.ca)
+            if cert and ca and trusted_by(chain, bundle):
+                problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now)
+            elif ca and bundle and not any(is_valid(authority, now) for authority in bundle):
+                problems.append(validity_problem(host, f"The CA in {ca.path}", bundle[-1], now, _RENEW))
+        return list(dict.fromkeys(problems))
+
     def expiring(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
         """Return a problem for each certificate or CA that expires between `now` and `before`.
 

@@ -60,6 +60,11 @@ LC_ALL=C grep -qzE {shlex.quote(pattern)} {shlex.quote(snap_dir)}/*db "${{newest
 [ $? -ne 1 ] || echo no"""
 
 
+def is_node_url(url: str) -> bool:
+    """Return whether Patroni could have written this URL. No other is contacted."""
+    return _URL.fullmatch(url) is not None
+
+
 def states_command(urls: Sequence[str]) -> str:
     """Return the command that asks all nodes at once. A URL that Patroni would not have written is left out."""
     lines = []

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import shlex
 import time
+from collections.abc import Sequence
 
-from requorum import bundle, progress
+from requorum import bundle
 from requorum.backups.snapshot_file import read_local
 from requorum.changes import Change
 from requorum.changes.wal import Append, VerifyOnCopy
@@ -31,16 +32,15 @@ from requorum.facts.host import HostFacts
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import aside_directory
 from requorum.platforms.patroni.changes import RemoveKeys
-from requorum.platforms.patroni.facts import parse_states, search_command, states_command
-from requorum.platforms.patroni.rules import cannot_remove, check_election, choose_kept_keys, make_plan
+from requorum.platforms.patroni.elections import Elections, wait_for_cycle
+from requorum.platforms.patroni.facts import NodeState, parse_states, search_command, states_command
+from requorum.platforms.patroni.rules import cannot_remove, make_plan
 from requorum.problems import Problem
 from requorum.remote import Remote, UnexpectedOutputError, harmless
 
 STEPS_FILE = "test_patroni.py"
 TERM_MARGIN = 1_000_000
 """How far a forced start raises the Raft term. Patroni rejects a lower term than it has seen under the same cluster ID."""
-SETTLE_SECONDS = 15.0
-"""How long a demoted primary may take to restart, and its replicas to reconnect."""
 
 
 def add_patroni(run: Run) -> Diagnosis:
@@ -68,7 +68,7 @@ def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]
     if obstacle:
         return (), [] if is_accepted else [cannot_remove(facts.name, obstacle)]
     may_show_old_keys = any(one.processes for one in run.reached.values())
-    return _check_elections(run, clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
+    return _elections(run).check(clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
 
 
 def _may_serve_old_keys(run: Run) -> bool:
@@ -111,23 +111,14 @@ def _describe_obstacle(facts: HostFacts, db: Db | None) -> str:
     return "\n".join(problem.summary for problem in check_sandbox(facts, "tries the removal"))
 
 
-def _check_elections(
-    run: Run, clusters: tuple[PatroniCluster, ...], *, is_preliminary: bool = False, may_choose_keys: bool = False
-) -> tuple[tuple[PatroniCluster, ...], list[Problem]]:
-    """Ask the nodes. Return the clusters with the keys that they keep, and the problems that are not accepted."""
-    is_accepted = run.inventory.decisions.accept_failover
-    if not clusters or (is_accepted and not may_choose_keys):
-        return clusters, []
-    remote, deadline = run.remotes[run.current_diagnosis.survivor], time.monotonic() + SETTLE_SECONDS
-    urls = sorted({url for one in clusters for url in one.nodes.values()})
-    while True:
-        states = parse_states(remote.run(states_command(urls), seconds=60, clients_data=True).stdout, urls)
-        chosen = tuple(choose_kept_keys(one, states) for one in clusters) if may_choose_keys else clusters
-        checked = (check_election(one, states, remote.name, is_preliminary=is_preliminary) for one in chosen)
-        problems = [] if is_accepted else [problem for found in checked for problem in found]
-        if not problems or not states or time.monotonic() >= deadline:
-            return chosen, problems
-        time.sleep(1)
+def _elections(run: Run) -> Elections:
+    survivor = run.current_diagnosis.survivor
+
+    def read_states(urls: Sequence[str]) -> dict[str, NodeState]:
+        answers = run.remotes[survivor].run(states_command(urls), seconds=60, clients_data=True)
+        return parse_states(answers.stdout, urls)
+
+    return Elections(survivor, read_states, run.inventory.decisions.accept_failover)
 
 
 class PatroniKeys:
@@ -182,14 +173,9 @@ class PatroniKeys:
         return Append(log.end.segment, log.end.offset, log.end.size, expected.sha256, records), expected.prediction
 
     def wait_for_cycle(self) -> None:
-        """Wait until no node can still be acting on a key that it read before etcd was stopped.
-
-        A member without quorum answers Patroni's reads. A node that has found its own name there retries to renew the
-        lock, and would promote itself if etcd came back meanwhile, even without the key.
-        """
-        with progress.task("Wait until Patroni's retries have ended"):
-            time.sleep(max(0, self._since + max(one.cycle_seconds for one in self._clusters) - time.monotonic()))
+        """Wait until no node can still be acting on a key that it read before etcd was stopped."""
+        wait_for_cycle(self._clusters, self._since)
 
     def check_elections(self) -> list[Problem]:
         """Ask the nodes again, and return why an election may fail or lose transactions, unless that is accepted."""
-        return _check_elections(self._run, self._clusters)[1]
+        return _elections(self._run).check(self._clusters).problems

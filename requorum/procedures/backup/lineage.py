@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from requorum.backups.format import Backup, PastBump
@@ -16,7 +16,11 @@ from requorum.parsing.backup_names import SNAPSHOT
 
 
 def find_predecessors(
-    cluster_id: str, snapshot: Path, records: Iterable[Marker], earlier: Sequence[Backup]
+    cluster_id: str,
+    snapshot: Path,
+    records: Iterable[Marker],
+    earlier: Sequence[Backup],
+    replaced: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
     """Return `Manifest.predecessors` for a new backup.
 
@@ -25,6 +29,7 @@ def find_predecessors(
         snapshot: The new backup's snapshot.
         records: The members' records of their last restore. A revision bump that changed the ID left one too.
         earlier: The other backups with the cluster's name.
+        replaced: The IDs that a StatefulSet is known to have had before, each with the time at which it ended.
     """
     by_id: dict[str, list[Backup]] = {}
     for backup in earlier:
@@ -38,6 +43,9 @@ def find_predecessors(
         return id_ != cluster_id and all(one.manifest.stamp <= until for one in by_id.get(id_, ()))
 
     found = recorded_by(cluster_id)
+    for id_, until in (replaced or {}).items():
+        if has_ended(id_, until):
+            found = {**recorded_by(id_), **found, id_: until}
     record = next((one for one in records if one.restore and f"{one.restore.cluster_id:x}" == cluster_id), None)
     if record and record.restore:
         for id_, backups in by_id.items():

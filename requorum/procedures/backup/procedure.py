@@ -123,6 +123,16 @@ def take_backup(
     return outcome
 
 
+def require_local_room(staging: Staging, needed: int) -> None:
+    """Raise NoBackupError unless the control node has room for this many bytes of data."""
+    advice = "You can instead choose another directory with --to. `--keep` removes backups only afterwards."
+    if staging.is_temporary:
+        advice = "The files are verified there before they are stored. You can instead set TMPDIR to another disk."
+    place = Place("", f"{staging.directory.parent} on the control node", measure_locally(staging.directory), advice)
+    if shortage := check_room("backup-no-space", place, needed + _LOCAL_RESERVE, "the backup"):
+        raise NoBackupError(shortage, is_refusal=True)
+
+
 class HostJob:
     """The job for etcd on hosts."""
 
@@ -194,13 +204,8 @@ class HostJob:
         sources = sorted((f for f in voters if not problems[f.name]), key=lambda f: with_v2 and not f.enables_v2)
         if not sources:
             raise NoBackupError([one for found in problems.values() for one in found], is_refusal=True)
-        needed = max(map(database_bytes, sources)) * (2 if with_v2 else 1) + _LOCAL_RESERVE
-        advice = "You can instead choose another directory with --to. `--keep` removes backups only afterwards."
-        if self._staging.is_temporary:
-            advice = "The files are verified there before they are stored. You can instead set TMPDIR to another disk."
-        place = Place("", f"{self._part.parent} on the control node", measure_locally(self._part), advice)
-        if shortage := check_room("backup-no-space", place, needed, "the backup"):
-            raise NoBackupError(shortage, is_refusal=True)
+        needed = max(map(database_bytes, sources)) * (2 if with_v2 else 1)
+        require_local_room(self._staging, needed)
         return sources
 
     def _paths(self, host: str) -> operations.BackupPaths:

@@ -16,7 +16,7 @@ from requorum.engine import locks
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.control_plane import has_kubernetes_write
-from requorum.etcd.storage.patroni import PatroniCluster, PatroniFinder
+from requorum.etcd.storage.patroni import find_after_replay
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.inventory import Inventory
@@ -201,7 +201,7 @@ class Replayer:
             label=" + ".join(filter(None, (replayed.base, replayed.wal))),
             notes=(*chosen.notes, *(losses if is_summed_up else ())),
             is_kubernetes=_has_kubernetes_keys(chosen),
-            patroni=_find_patroni(chosen),
+            patroni=find_after_replay(chosen.base.patroni if chosen.base else (), chosen.entries),
             replayed=replayed,
             highest_revision=highest_revision,
             alternative=chosen.alternative,
@@ -242,14 +242,6 @@ def _has_kubernetes_keys(chosen: Replay) -> bool:
     if chosen.base and chosen.base.is_kubernetes:
         return True
     return any(has_kubernetes_write(entry.data) for entry in chosen.entries)
-
-
-def _find_patroni(chosen: Replay) -> tuple[PatroniCluster, ...]:
-    finder = PatroniFinder(chosen.base.patroni if chosen.base else ())
-    for entry in chosen.entries:
-        if not entry.type:
-            finder.add_entry(entry.data)
-    return tuple(one for one in finder.clusters if not one.is_v2)
 
 
 def _needs_etcd(chosen: Replay) -> bool:
