@@ -89,6 +89,11 @@ def command(
     ).command(mode)
 
 
+def plain_recovery() -> str:
+    """Return the command that recovers this run's cluster without any of this run's decisions, ready to paste."""
+    return replace(_current, decisions=UNDECIDED, restore="", to_revision="", undelete=None).command("recovery")
+
+
 def again(adding: Decisions) -> str:
     """Return the operator's command line with more flags, ready to paste. They replace any that they contradict."""
     kept, words = [], iter(_without_path(typed()))

@@ -13,7 +13,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
 from requorum.inventory import Inventory
-from requorum.plugin.cluster import Console, ManagedCluster
+from requorum.plugin.cluster import Console, Extras, ManagedCluster
 from requorum.plugin.options import usage_error
 from requorum.plugin.output.layout import labelled, table
 from requorum.plugin.output.survey import reporting_progress
@@ -28,7 +28,7 @@ from requorum.statefulset.examination import describe_replica, examine_statefuls
 from requorum.statefulset.fixture import PodHost
 from requorum.statefulset.procedure import Recovery, Rollback
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
-from requorum.statefulset.run import StatefulSetRun
+from requorum.statefulset.run import On, StatefulSetRun
 
 
 class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
@@ -148,7 +148,23 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
         return self.run.survey.marker.plan if self.run.survey.marker else ""
 
     def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
+        if self.run.work.fenced:
+            return [f"Requorum has fenced {', '.join(self.run.work.fenced)}."]
         return [f"Run the recovery again once {', '.join(missing)} can run."] if missing else []
+
+    @property
+    def extras(self) -> Extras:
+        return _JoinOrder(self.run)
+
+
+class _JoinOrder(Extras):
+    def __init__(self, run: StatefulSetRun) -> None:
+        self._run = run
+
+    def is_later(self, step: Step, host: str) -> bool:
+        """A new claim is bound last, so that it cannot take the node to which another member's volume is tied."""
+        replica = self._run.survey.replicas.get(host)
+        return step.on == On.REPLACED and replica is not None and not replica.has_volume
 
 
 def _refuse_inapplicable(request: Request) -> None:

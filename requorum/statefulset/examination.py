@@ -34,6 +34,8 @@ def examine_statefulset(run: StatefulSetRun) -> None:
 
     def find_unsettled() -> str:
         survey = run.session.surveyor.survey()
+        if run.request.decisions.lost or survey.marker:
+            survey = replace(survey, has_ordinals=run.session.kubectl.has_ordinals())
         _adopt_survey(run, survey)
         run.diagnosis = _diagnose(run, survey)
         return "unsettled" if run.diagnosis.settling else ""
@@ -90,7 +92,7 @@ def record_members(run: StatefulSetRun) -> None:
         state: MemberState = "stopped"
         if replica.is_serving:
             state = "serving"
-        elif replica.holder or (replica.pod and replica.pod.is_parked):
+        elif replica.holder or replica.name in run.survey.fenced or (replica.pod and replica.pod.is_parked):
             state = "fenced"
         elif replica.is_running:
             state = "not-serving"

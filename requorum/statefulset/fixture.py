@@ -16,11 +16,12 @@ from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.facts.marker import Marker, parse_marker
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.operations import Operations
-from requorum.statefulset.procedure import describe_return_of_lost
 from requorum.statefulset.rules.abort import plan_rollback
 from requorum.statefulset.rules.causes import explain_failure
 from requorum.statefulset.rules.diagnose import find_faults
+from requorum.statefulset.rules.fence import advise_on_fence
 from requorum.statefulset.rules.members import check_served_data
+from requorum.statefulset.rules.rollout import check_staged_image
 from requorum.statefulset.rules.traps import (
     check_owner,
     check_scaling,
@@ -75,6 +76,7 @@ class StatefulSet:
         problems = check_permissions(survey.target, self.run.missing_permissions)
         problems += list(check_settings(survey)) or check_storage(survey, survey.replicas.values())
         problems += [*check_owner(self._workload), *check_start_without_quorum(survey), *check_scaling(self._workload)]
+        problems += check_staged_image(survey, survey.replicas)
         for replica in survey.serving[:1]:
             problems += check_version(replica.name, replica.status.version if replica.status else "")
             if replica.pod and not survey.target.tools_image and not self._session.surveyor.has_shell(replica.pod):
@@ -86,7 +88,7 @@ class StatefulSet:
         bump = self.run.bump
         restarts = bump.result if bump and bump.clients_to_restart else ""
         writers = advise_on_writers(self.work.usage)
-        return [describe_return_of_lost(self.run), restarts, writers, describe_removal_hook(self._workload)]
+        return [advise_on_fence(self.survey, self.work), restarts, writers, describe_removal_hook(self._workload)]
 
     def marker(self) -> Marker | None:
         return parse_marker(self._session.kubectl.workload())
@@ -101,6 +103,14 @@ class StatefulSet:
         pods = self._session.pods()
         fenced = {name for name, pod in pods.items() if (pod.is_ours or pod.is_parked) and not pod.is_terminating}
         return [name for name in members if name not in fenced]
+
+    def exposed(self) -> list[str]:
+        """Return the pods that should be fenced, but that the StatefulSet could start or a Service could select."""
+        if not self.work.fenced:
+            return []
+        in_range = self._session.kubectl.workload().pods_in_range
+        selectable = [name for name, pod in self._session.pods().items() if pod.labels and not pod.is_ours]
+        return [name for name in self.work.fenced if name in in_range or name in selectable]
 
     def endangered_claims(self) -> list[str]:
         """Return the members' claims that would be deleted together with their pods."""

@@ -9,6 +9,7 @@ from requorum.changes.base import Change
 from requorum.engine.roles import CONTROL_NODE
 from requorum.etcd.versions import capabilities
 from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.changes.fence import SetRange, WithdrawPod
 from requorum.statefulset.changes.files import (
     FetchSnapshot,
     FetchVolume,
@@ -20,6 +21,7 @@ from requorum.statefulset.changes.files import (
 from requorum.statefulset.changes.marker import EnterStage, PassNoReturn, RemoveMarker, WriteMarker
 from requorum.statefulset.changes.members import AddLearner, Maintain, Promote, RemoveMember, WriteFirstWal
 from requorum.statefulset.changes.pods import (
+    BindClaims,
     HoldNames,
     MountVolume,
     RemoveOwnPods,
@@ -31,6 +33,7 @@ from requorum.statefulset.changes.pods import (
     StopMember,
 )
 from requorum.statefulset.data.copies import Directories
+from requorum.statefulset.facts.fence import Fence
 from requorum.statefulset.facts.marker import Marker, Restored, Stage
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.rules.causes import needs_new_pod
@@ -55,22 +58,59 @@ class Operations:
         run = self.run
         workload = self._workload
         earlier = run.survey.marker or Marker(
-            run.recovery, run.operator, len(run.survey.replicas), workload.replicas, plan=run.approved_plan
+            run.recovery,
+            run.operator,
+            len(run.survey.replicas),
+            workload.replicas,
+            plan=run.approved_plan,
+            fence=workload.fence,
         )
+        deleted_claims = earlier.deleted_claims or run.must_retain_claims
+        if workload.fence and workload.fence.deleted_claims:
+            deleted_claims = True
         # A finished replacement stays listed, so that a repeated `--replace` recognizes it.
         replacements = {} if run.work.stops_all else {begun.pod: begun for begun in earlier.replacements}
         for replacement in run.work.replacements:
             replacements.setdefault(replacement.pod, replacement)
         marker = replace(
             earlier,
-            deleted_claims=earlier.deleted_claims or (run.work.stops_all and workload.deletes_claims_when_scaled),
+            deleted_claims=deleted_claims,
             replacements=tuple(replacements.values()),
             rebuild=run.work.rebuild,
         )
         return [WriteMarker(CONTROL_NODE, workload, marker), RemoveReaders(CONTROL_NODE, workload)]
 
     def scale_up(self) -> list[Change]:
-        return [Scale(CONTROL_NODE, self._workload, len(self.run.survey.replicas))]
+        """Let the StatefulSet run its members. A fenced pod stays out for as long as it has its old data."""
+        work = self.run.work
+        fence = self._workload.fence
+        size = len(self.run.survey.replicas)
+        if work.rebuild and (work.fenced or fence):
+            return self._set_range()
+        if fence:
+            return [SetRange(CONTROL_NODE, self._workload, size, fence)]
+        return [Scale(CONTROL_NODE, self._workload, size)]
+
+    def move_fence(self) -> list[Change]:
+        """The pods that come back into the range lose their old data first."""
+        survey = self.run.survey
+        changes: list[Change] = []
+        for name in self.run.work.replaced:
+            if name in survey.fenced and survey.replicas[name].has_volume:
+                directories = Directories.of(self._workload, name, self.run.name)
+                changes.append(MountVolume(name, self._workload))
+                changes.append(MoveFiles(name, self._workload, "move-aside", directories))
+        return [*changes, *self._set_range()]
+
+    def _set_range(self) -> list[Change]:
+        workload = self._workload
+        fenced = self.run.work.fenced
+        size = len(self.run.survey.replicas)
+        fence = None
+        if fenced:
+            cluster_id = workload.fence.cluster_id if workload.fence else ""
+            fence = Fence(self.run.recovery, fenced, size, workload.original_start, cluster_id=cluster_id)
+        return [SetRange(CONTROL_NODE, workload, size, fence), *(WithdrawPod(name, workload) for name in fenced)]
 
     def start_members(self) -> list[Change]:
         return [StartMember(name, self._workload) for name in self.run.work.start]
@@ -95,6 +135,8 @@ class Operations:
         changes: list[Change] = [PassNoReturn(CONTROL_NODE, self._workload)]
         changes += [RemoveMember(name, self._workload, work.kept) for name in work.replaced]
         changes += [RemoveMember(CONTROL_NODE, self._workload, work.kept, member_id) for member_id in work.removals]
+        if work.moves_fence and not work.stops_all:
+            changes += self.move_fence()
         return changes
 
     def free_space(self) -> list[Change]:
@@ -124,6 +166,8 @@ class Operations:
             StartMember(member, workload),
             Promote(member, workload, voters, self.run.database_size),
         ]
+        if not self.run.survey.replicas[member].has_volume:
+            changes.insert(0, BindClaims(member, workload))
         has_login = self.run.inventory.etcd.auth or workload.settings(member).has_root_password
         if has_login and self.run.version and not capabilities(self.run.version).loads_received_auth:
             changes.append(StartMember(member, workload))  # This version refuses every login until it is restarted.
@@ -135,8 +179,11 @@ class Operations:
         return [RetainClaims(CONTROL_NODE, self._workload)]
 
     def hold_names(self) -> list[Change]:
-        """A pod without a claim stays pending until the StatefulSet creates one."""
-        mounted = tuple(name for name in self.run.rebuild.pods if name not in self.run.work.lost)
+        """A member without a volume gets a placeholder, which mounts nothing."""
+        rebuild = self.run.rebuild
+        mounted = rebuild.fetched
+        if self.run.mode != "abort" and not self.run.work.forecast:
+            mounted = tuple(name for name in rebuild.pods if name not in self.run.work.lost)
         hold = HoldNames(CONTROL_NODE, self._workload, (*mounted, *self.run.work.replaced))
         return [hold, *(MountVolume(name, self._workload) for name in mounted)]
 
@@ -166,8 +213,14 @@ class Operations:
         if survey.marker is None or survey.rebuild is None:
             parked = [name for name, replica in survey.replicas.items() if replica.pod and replica.pod.is_parked]
             return [StartMember(name, self._workload) for name in parked]
-        changes: list[Change] = [Scale(CONTROL_NODE, self._workload, survey.marker.replicas)]
-        for name in self._workload.pod_names(survey.marker.replicas):
+        fence = survey.marker.fence
+        size = fence.size if fence else survey.marker.replicas
+        changes: list[Change] = [Scale(CONTROL_NODE, self._workload, size)]
+        if fence or survey.fenced:
+            changes = [SetRange(CONTROL_NODE, self._workload, size, fence)]
+        for name in self._workload.pod_names(size):
+            if fence and name in fence.pods:
+                continue
             replica = survey.replicas[name]
             if name in survey.rebuild.sources and (self.run.has_moved_files or needs_new_pod(survey, replica)):
                 changes.append(ResumeMember(name, self._workload))

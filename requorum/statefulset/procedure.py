@@ -11,17 +11,16 @@ from requorum.audit.journal.records import Record, RepairFound, SnapshotGiven
 from requorum.audit.report import terms
 from requorum.audit.report.terms import Terms
 from requorum.audit.text import plural
-from requorum.decisions import Decisions
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Verdict
-from requorum.diagnosis.wording import command, lines
+from requorum.diagnosis.wording import lines
 from requorum.etcd.snapshot import LATEST
-from requorum.etcd.storage.membership import quorum_of
 from requorum.plugin.plans.basis import REJOINS
 from requorum.procedures.description import Description, Item
 from requorum.procedures.repair import REPAIR_ROLE
-from requorum.statefulset.facts.settings import BITNAMI_VOLUME
 from requorum.statefulset.rules.abort import is_past_no_return
+from requorum.statefulset.rules.fence import describe_fence
+from requorum.statefulset.rules.rollout import describe_rollout
 from requorum.statefulset.rules.traps import describe_gitops
 from requorum.statefulset.run import StatefulSetRun
 
@@ -48,7 +47,7 @@ class Recovery(Description[StatefulSetRun]):
         elif work.rebuild and (restored := work.rebuild.restored):
             source = f"the snapshot of run {work.rebuild.name}"
             yield SnapshotGiven(source, "", restored.revision - bump, True, bump, keys=restored.key_count)
-        elif work.repairs or work.start:
+        elif work.repairs or work.start or work.moves_fence:
             steps = ("test_remove_old_members", "test_free_space")
             is_alone = bool(self.run.survey.serving)
             yield RepairFound(
@@ -62,7 +61,7 @@ class Recovery(Description[StatefulSetRun]):
             yield from self._describe_rebuild()
         elif work.start:
             yield "Start", f"{', '.join(work.start)}, in new pods and with the present data."
-        if work.start and survey.workload.replicas != len(survey.replicas):
+        if work.start and survey.workload.replicas != len(survey.replicas) and not (work.fenced or survey.fenced):
             yield "Scale", f"The StatefulSet goes from {survey.workload.replicas} to {len(survey.replicas)} replicas."
         if work.repairs and not work.forecast:
             yield "Back up", "A snapshot is saved on this machine and verified, before any data or member is changed."
@@ -76,9 +75,10 @@ class Recovery(Description[StatefulSetRun]):
             yield "Replace", f"{replacement.pod}. {replacement.reason}"
         if work.replacements:
             yield "Join", "One pod at a time joins as a new member. Its old files are moved aside on its own volume."
-        if work.lost:
-            yield "Left out", lines(f"{', '.join(work.lost)}.", describe_return_of_lost(self.run))
-        if work.start and (gitops := describe_gitops(survey.workload)):
+        yield from self._describe_left_out()
+        if rollout := describe_rollout(survey, work.restarted):
+            yield "Warning", rollout
+        if (work.start or work.fenced) and (gitops := describe_gitops(survey.workload)):
             yield "Warning", gitops
         if survey.outdated and work.restarted and not work.stops_all:
             outdated = ", ".join(survey.outdated)
@@ -88,11 +88,26 @@ class Recovery(Description[StatefulSetRun]):
             )
         yield "Data loss", self.run.current_diagnosis.loss
 
+    def _describe_left_out(self) -> Iterator[Item]:
+        work = self.run.work
+        survey = self.run.survey
+        if work.lost:
+            left_out = f"{', '.join(work.lost)}."
+            volumes = self.run.volumes
+            if waiting := [name for name in work.lost if name in volumes and not volumes[name].obstacle]:
+                left_out += f" The StatefulSet could run {', '.join(waiting)} only together with a lost pod."
+            yield "Left out", left_out
+        if fence := describe_fence(survey, work):
+            yield "Fence", fence
+        if survey.fenced and not work.fenced:
+            yield "Unfence", "The StatefulSet gets its original spec back."
+
     def _describe_rebuild(self) -> Iterator[Item]:
         pods = ", ".join(self.run.rebuild.pods)
         yield "Stop", "Every member. The StatefulSet is scaled to 0, and maintenance pods hold the members' names."
         if self.run.survey.workload.deletes_claims_when_scaled:
-            yield "Claims", "`whenScaled` is set to Retain until the recovery ends."
+            until = "the fence is removed" if self.run.work.fenced else "the recovery ends"
+            yield "Claims", f"`whenScaled` is set to Retain until {until}."
         if forecast := self.run.work.forecast:
             contents = f"{plural(forecast.key_count, 'key')} at revision {forecast.revision}"
             yield "Back up", "Every volume is copied to this machine. Its old files also stay on it, moved aside."
@@ -132,27 +147,6 @@ class Recovery(Description[StatefulSetRun]):
 
     def placeholders(self) -> Iterator[tuple[str, str]]:
         yield self.run.name, plan_file.RECOVERY
-
-
-def describe_return_of_lost(run: StatefulSetRun) -> str:
-    """Return what can go wrong when the members that a rebuild leaves out run again."""
-    work = run.work
-    if work.rebuild is None or not work.lost:
-        return ""
-    lost = ", ".join(work.lost)
-    warnings = []
-    if run.survey.replicas[work.lost[0]].settings.data_dir.startswith(BITNAMI_VOLUME):
-        warnings.append(
-            f"Bitnami's start script may erase the data of {lost}. To keep it, copy it before it runs again."
-        )
-    if len(work.lost) >= quorum_of(len(run.survey.replicas)):
-        replace_them = invocation.command("recovery", restore="", adding=Decisions(survivor=work.kept[0]))
-        warnings += [
-            f"{lost} are NOT FENCED, and would serve as a second cluster behind the same Service. "
-            "Stop etcd's clients before these pods can run again. Once they run, replace them:",
-            command(replace_them),
-        ]
-    return lines(*warnings)
 
 
 class Rollback(Description[StatefulSetRun]):

@@ -60,7 +60,9 @@ class StoppedVolumes:
     @cached_property
     def _ingredients(self) -> Ingredients:
         run = self._run
-        volumes = {name: self._copies.inspect(name) for name in run.rebuild.pods if name not in run.rebuild.discarded}
+        volumes = {
+            name: self._copies.inspect(name) for name in run.rebuild.fetched if name not in run.rebuild.discarded
+        }
         written = {name: volume for name, volume in volumes.items() if volume.has_writes}
         return Ingredients(
             self._copies, written, run.given, run.request.to_revision, run.inventory.decisions, run.version

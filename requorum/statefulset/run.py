@@ -45,6 +45,7 @@ class On(str, Enum):
     ALARM_ONCE = "alarm"
     RETENTION_ONCE = "retention"
     STOP_ONCE = "stop"
+    FETCHED = "fetched"
     STAGED = "staged"
     SANDBOX = "sandbox"
     INSTALLED = "installed"
@@ -127,6 +128,12 @@ class StatefulSetRun(BaseRun):
         return self.survey.rebuild is not None and self.survey.rebuild.restored is not None
 
     @property
+    def must_retain_claims(self) -> bool:
+        """The run takes pods out of the range, and Kubernetes would delete their claims."""
+        narrows_range = self.work.stops_all or bool(self.work.fenced)
+        return narrows_range and self.survey.workload.deletes_claims_when_scaled
+
+    @property
     def snapshot_path(self) -> Path:
         return self.backup_folder / "snapshot.db"
 
@@ -151,12 +158,13 @@ class StatefulSetRun(BaseRun):
             return roles | {On.READINESS_ONCE: is_healthy and self.mode == "preconditions"}
         roles[On.ACTS_ONCE] = True
         if self.mode == "abort" and self.has_moved_files:
-            return roles | {On.ROLLBACK_ONCE: True, On.ROLLED_BACK: self.rebuild.pods}
+            return roles | {On.ROLLBACK_ONCE: True, On.ROLLED_BACK: self.rebuild.fetched}
 
         work = self.work
         roles[On.STOPPED] = () if work.stops_all else work.replaced
         roles[On.REPLACED] = work.replaced
-        roles[On.REMOVAL_ONCE] = bool(work.replacements or work.removals)
+        roles[On.REMOVAL_ONCE] = bool(work.replacements or work.removals or (work.moves_fence and not work.stops_all))
+        roles[On.RETENTION_ONCE] = self.must_retain_claims
         roles[On.AGREEMENT_ONCE] = work.repairs or not work.stops_all
         roles[On.QUOTA_ONCE] = work.frees_space
         roles[On.ALARM_ONCE] = work.frees_space or work.disarms_corrupt
@@ -169,10 +177,10 @@ class StatefulSetRun(BaseRun):
         roles[On.RESTORED_START_ONCE] = bool(work.start)
         roles[On.RESTORED] = [name for name in work.rebuild.pods if name in work.kept]
         if work.stops_all:
-            roles[On.RETENTION_ONCE] = self.survey.workload.deletes_claims_when_scaled
             roles[On.STOP_ONCE] = True
             roles[On.INSTALLED] = work.kept
         if work.forecast:
+            roles[On.FETCHED] = work.rebuild.fetched
             roles[On.STAGED] = work.rebuild.pods
             roles[On.SANDBOX] = work.rebuild.pods[:1]
         return roles

@@ -49,7 +49,7 @@ def test_hold_names(statefulset: StatefulSet) -> None:
         assert statefulset.unfenced(statefulset.work.final_members) == []
 
 
-@step(32, "Fetch and verify the volume", on=On.STAGED, when=ACTS, parallel=True)
+@step(32, "Fetch and verify the volume", on=On.FETCHED, when=ACTS, parallel=True)
 def test_back_up_data(host: PodHost, statefulset: StatefulSet) -> None:
     """The pod computes a checksum of every block, and the control node verifies it."""
     checksums = statefulset.run.backup_folder / host.name / CHECKSUMS
@@ -114,13 +114,15 @@ def test_install_restored_data(host: PodHost, statefulset: StatefulSet) -> None:
 
 @step(40, "Start the restored cluster", on=On.RESTORED_START_ONCE, when=ACTS, destructive=True)
 def test_start_restored_cluster(statefulset: StatefulSet) -> None:
-    """The pods start together, whatever the StatefulSet's pod management policy is."""
+    """The pods start together, whatever the StatefulSet's pod management policy is. Lost pods are fenced first."""
     with precondition("the start script keeps the data"):
         require(statefulset.check_template())
     with action("replace the maintenance pods with members") as executor:
         executor.apply(statefulset.operations.enter_stage("starting"))
         executor.apply(statefulset.operations.scale_up())
         executor.apply_concurrently(statefulset.operations.start_members())
+    with postcondition("the fenced pods are outside the StatefulSet's range and its Services"):
+        assert statefulset.exposed() == []
     with postcondition("the members serve"):
         wait_for(lambda: statefulset.check_serving(statefulset.work.kept), [], statefulset.start_seconds)
 

@@ -26,7 +26,7 @@ def test_fresh_snapshot(host: PodHost, statefulset: StatefulSet) -> None:
 
 @step(50, "Remove the old members", on=On.REMOVAL_ONCE, when=ACTS)
 def test_remove_old_members(statefulset: StatefulSet) -> None:
-    """All of them leave first, because etcd adds no member while a voter is down."""
+    """All of them leave first, because etcd adds no member while a voter is down. Any fence is then moved."""
     with precondition("the members that are replaced cannot start", after=22):
         assert statefulset.unfenced(statefulset.work.replaced) == []
     with precondition("the other members serve the same data", after=23):
@@ -35,6 +35,8 @@ def test_remove_old_members(statefulset: StatefulSet) -> None:
         executor.apply(statefulset.operations.remove_members())
     with postcondition("the member list no longer has them"):
         wait_for(statefulset.unremoved, [])
+    with postcondition("the fenced pods are outside the StatefulSet's range and its Services"):
+        assert statefulset.exposed() == []
 
 
 @step(51, "Compact and defragment", on=On.QUOTA_ONCE, when=ACTS)

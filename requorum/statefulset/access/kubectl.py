@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import subprocess
 import time
@@ -24,6 +25,7 @@ from requorum.statefulset.facts.settings import Json
 
 TIMED_OUT = 124
 _POLL_SECONDS = 0.1
+_FIRST_MINOR_WITH_ORDINALS = 27
 
 
 class Kubectl:
@@ -125,6 +127,16 @@ class Kubectl:
         """Apply a strategic merge patch or a JSON patch. Return False after a conflict of resource versions."""
         tolerated = [HTTPStatus.CONFLICT] if isinstance(patch, dict) else []
         return bool(self.request("PATCH", self._statefulset, patch, tolerated))
+
+    def try_workload_patch(self, patch: list[Json]) -> Workload:
+        """Return what a JSON patch would make of the StatefulSet, without changing it."""
+        return Workload(self.request("PATCH", f"{self._statefulset}?dryRun=All", patch), self.target)
+
+    def has_ordinals(self) -> bool:
+        """Return False if the server is known to be too old for `ordinals.start`."""
+        version = self.request("GET", "/version", tolerated=[HTTPStatus.FORBIDDEN]).get("gitVersion", "")
+        minor = re.match(r"v1\.(\d+)", version)
+        return minor is None or int(minor[1]) >= _FIRST_MINOR_WITH_ORDINALS
 
     def pods(self) -> dict[str, Pod]:
         """Return the pods whose names begin like those of the StatefulSet's."""

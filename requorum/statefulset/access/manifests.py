@@ -8,7 +8,16 @@ from typing import Literal
 
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.access.shell import TOOLS_DIR, WORK_DIR
-from requorum.statefulset.facts.objects import CONTAINER, OWNER_LABEL, PURPOSE_LABEL, REVISION_LABEL, Workload
+from requorum.statefulset.facts.objects import (
+    ABSENT_DIGEST,
+    CONTAINER,
+    NO_SCHEDULER,
+    OWNER_LABEL,
+    PURPOSE_LABEL,
+    REVISION_LABEL,
+    Workload,
+    find_etcd_container,
+)
 from requorum.statefulset.facts.settings import Json
 
 Purpose = Literal["client", "reader", "maintenance"]
@@ -54,7 +63,7 @@ def own_pod(workload: Workload, member: str, name: str, purpose: Purpose, node: 
     spec |= {"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "automountServiceAccountToken": False}
     if node:
         spec["nodeName"] = node
-    elif name == member:  # It may be the first to use a new claim, which then stays where the member belongs.
+    elif name == member:
         spec["affinity"] = template.get("affinity", {})
     if purpose != "maintenance":
         spec["activeDeadlineSeconds"] = TEMPORARY_SECONDS
@@ -66,6 +75,13 @@ def own_pod(workload: Workload, member: str, name: str, purpose: Purpose, node: 
         spec["initContainers"] = [_tools_container(workload)]
     labels = {OWNER_LABEL: workload.name, PURPOSE_LABEL: purpose}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels}, "spec": spec}
+
+
+def placeholder_pod(workload: Workload, member: str) -> Json:
+    """Return a pod that holds a member's name without being scheduled, and so binds none of its claims to a node."""
+    pod = own_pod(workload, member, member, "maintenance")
+    pod["spec"]["schedulerName"] = NO_SCHEDULER
+    return pod
 
 
 def _choose_volumes(workload: Workload, member: str, purpose: Purpose) -> dict[str, Json]:
@@ -136,3 +152,15 @@ def member_pod(workload: Workload, name: str) -> Json:
         "volumes": list(workload.volumes(name).values()),
     }
     return {"apiVersion": "v1", "kind": "Pod", **pod}
+
+
+def absent_image(container: Json) -> str:
+    return f"{container['image'].partition('@')[0]}@{ABSENT_DIGEST}"
+
+
+def parked_pod(workload: Workload, name: str) -> Json:
+    """Return a member's own pod, which is scheduled as usual but can run neither etcd nor an init container."""
+    pod = member_pod(workload, name)
+    for container in (find_etcd_container(pod["spec"]), *pod["spec"].get("initContainers", ())):
+        container["image"] = absent_image(container)
+    return pod

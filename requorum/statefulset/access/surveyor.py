@@ -50,9 +50,10 @@ class Surveyor:
             replica = replace(replica, pod=pod)
             return replica if name in skipped else self._ask(workload, replica, pod)
 
-        count = marker.size if marker else _count_members(workload, claims)
+        record = marker or workload.fence
+        count = record.size if record else _count_members(workload, claims)
         replicas = read_each(workload.pod_names(count), read)
-        if marker is None and workload.replicas and any(replica.is_serving for replica in replicas.values()):
+        if record is None and workload.replicas and any(replica.is_serving for replica in replicas.values()):
             replicas = {name: replicas[name] for name in workload.pod_names(workload.replicas)}
         survey = self._compare(Survey(workload, replicas, marker))
         return replace(

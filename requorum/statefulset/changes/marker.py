@@ -55,7 +55,7 @@ class EnterStage(ClusterChange):
 
 @dataclass(frozen=True)
 class RemoveMarker(ClusterChange):
-    """End the recovery in one patch, which also restores the retention policy and releases the lock."""
+    """End the recovery in one patch, which also releases the lock and, unless a fence stays, restores the retention policy."""
 
     serving: str = ""
     """A member of the recovered cluster; empty after a rollback."""
@@ -66,7 +66,7 @@ class RemoveMarker(ClusterChange):
     def apply(self, session: Session) -> None:
         marker = session.marker()
         operations: list[Json] = [{"op": "remove", "path": annotation_path(MARKER)}]
-        if marker.deleted_claims:
+        if marker.deleted_claims and not session.kubectl.unrecorded.workload().fence:
             operations.append(setting(WHEN_SCALED, "Delete"))
         rebuild = marker.rebuild
         if self.serving and rebuild and rebuild.request and rebuild.restored:

@@ -13,11 +13,11 @@ from requorum.audit.journal.file import utc_now
 from requorum.changes.base import ChangeFailedError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.lock import HEARTBEAT, setting
-from requorum.statefulset.access.manifests import member_pod, own_pod
+from requorum.statefulset.access.manifests import absent_image, member_pod, own_pod, parked_pod, placeholder_pod
 from requorum.statefulset.access.pods import START_SECONDS, await_shell, remove_own_pods
 from requorum.statefulset.access.session import Session, maintenance_name
 from requorum.statefulset.changes.base import ClusterChange
-from requorum.statefulset.facts.objects import ABSENT_DIGEST, OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
+from requorum.statefulset.facts.objects import OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
 from requorum.threads import read_each
 
 WHEN_SCALED = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled"
@@ -34,7 +34,7 @@ def _scale(session: Session, replicas: int) -> None:
         session.lock.patch(*operations)
 
 
-def _find_unobserved(session: Session) -> str:
+def find_unobserved(session: Session) -> str:
     workload = session.kubectl.unrecorded.workload()
     if workload.status.get("observedGeneration", 0) < workload.manifest["metadata"]["generation"]:
         return "The StatefulSet's controller has not seen the change."
@@ -44,19 +44,38 @@ def _find_unobserved(session: Session) -> str:
 def _hold(session: Session, workload: Workload, name: str, pod: Pod | None) -> bool:
     """Take one step towards a maintenance pod under a member's name, and return whether it is there."""
     if pod is None:
-        session.kubectl.create_pod(own_pod(workload, name, name, "maintenance"))
-    elif pod.is_ours and not pod.has_ended and not pod.is_terminating:
+        if _has_volume(session, workload, name):
+            session.kubectl.create_pod(own_pod(workload, name, name, "maintenance"))
+        else:
+            session.kubectl.create_pod(placeholder_pod(workload, name))
+        return False
+    is_outdated = pod.is_placeholder and _has_volume(session, workload, name)
+    if pod.is_ours and not (pod.has_ended or pod.is_terminating or is_outdated):
         return True
-    else:
-        session.kubectl.delete_pod(pod)
+    session.kubectl.delete_pod(pod)
     return False
+
+
+def _has_volume(session: Session, workload: Workload, name: str) -> bool:
+    bound = {claim.name for claim in session.kubectl.unrecorded.claims().values() if claim.phase == "Bound"}
+    return bound.issuperset(workload.claim_names(name))
 
 
 def _park(session: Session, pod: Pod) -> None:
     if not pod.is_parked:
-        image = f"{pod.container['image'].partition('@')[0]}@{ABSENT_DIGEST}"
-        patch = {"spec": {"containers": [{"name": pod.container["name"], "image": image}]}}
-        session.kubectl.patch_pod(pod, patch)
+        container = {"name": pod.container["name"], "image": absent_image(pod.container)}
+        session.kubectl.patch_pod(pod, {"spec": {"containers": [container]}})
+
+
+def _find_unparked(session: Session, pod: Pod) -> str:
+    _park(session, pod)
+    if pod.is_parked and pod.holdup.reason in PULL_FAILURES:
+        return ""
+    if not pod.node:
+        return f"Its pod has not been scheduled. {pod.holdup}"
+    # The kubelet reports the failed pull only when it looks at the pod again.
+    session.kubectl.unrecorded.patch_pod(pod, {"metadata": {"annotations": {HEARTBEAT: utc_now()[:19]}}})
+    return f"The kubelet has not stopped its container. {pod.holdup}"
 
 
 @dataclass(frozen=True)
@@ -66,7 +85,7 @@ class RetainClaims(ClusterChange):
 
     def apply(self, session: Session) -> None:
         session.lock.patch(setting(WHEN_SCALED, "Retain"))
-        self._await(partial(_find_unobserved, session))
+        self._await(partial(find_unobserved, session))
 
 
 @dataclass(frozen=True)
@@ -106,14 +125,38 @@ class StopMember(ClusterChange):
             pod = session.pods().get(self.host)
             if pod is None or pod.is_ours or pod.is_terminating or pod.has_ended:
                 return "" if _hold(session, self.workload, self.host, pod) else "Its pod has not ended."
-            _park(session, pod)
-            if pod.is_parked and pod.holdup.reason in PULL_FAILURES:
-                return ""
-            # The kubelet reports the failed pull only when it looks at the pod again.
-            session.kubectl.unrecorded.patch_pod(pod, {"metadata": {"annotations": {HEARTBEAT: utc_now()[:19]}}})
-            return f"The kubelet has not stopped its container. {pod.holdup}"
+            return _find_unparked(session, pod)
 
         self._await(find_running)
+
+
+@dataclass(frozen=True)
+class BindClaims(ClusterChange):
+    """Exchange a placeholder for the member's own pod, with an image that does not exist.
+
+    A new claim is bound where its first pod is scheduled. Only the member's own pod has the labels, the constraints and
+    the resource requests that decide where the member can run.
+    """
+
+    def describe(self) -> str:
+        return f"let the pod {self.host} bind {', '.join(self.workload.claim_names(self.host))}, without starting etcd"
+
+    def apply(self, session: Session) -> None:
+        def find_unbound() -> str:
+            if not set(self.workload.claim_names(self.host)) <= set(session.kubectl.unrecorded.claims()):
+                return "The StatefulSet has not created its claims."
+            pod = session.pods().get(self.host)
+            if pod and pod.is_placeholder:
+                session.kubectl.delete_pod(pod)
+                pod = session.pods().get(self.host)
+            if pod is None:
+                session.kubectl.create_pod(parked_pod(session.kubectl.unrecorded.workload(), self.host))
+                pod = session.pods().get(self.host)  # The controller may have been faster.
+            if pod is None or pod.is_terminating:
+                return "Its old pod has not ended."
+            return "" if pod.is_ours else _find_unparked(session, pod)
+
+        self._await(find_unbound)
 
 
 @dataclass(frozen=True)
@@ -150,7 +193,7 @@ class Scale(ClusterChange):
 
     def apply(self, session: Session) -> None:
         _scale(session, self.replicas)
-        self._await(partial(_find_unobserved, session))
+        self._await(partial(find_unobserved, session))
 
 
 @dataclass(frozen=True)

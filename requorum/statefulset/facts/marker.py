@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Literal
 
-from requorum.audit.decoding import decode
-from requorum.remote import RemoteError
+from requorum.statefulset.facts.annotations import Stored, parse_annotation
+from requorum.statefulset.facts.fence import Fence
 from requorum.statefulset.facts.objects import Workload
 
 MARKER = "requorum/recovery"
@@ -57,6 +56,11 @@ class Rebuild:
     """Set before anything is written to a volume."""
 
     @property
+    def fetched(self) -> tuple[str, ...]:
+        """The pods whose volumes are copied. One that has to wait behind the fence may still have the newest data."""
+        return tuple(sorted({*self.pods, *self.sources, *self.discarded}))
+
+    @property
     def token(self) -> str:
         return f"requorum-{self.name}"
 
@@ -71,7 +75,7 @@ class Replacement:
 
 
 @dataclass(frozen=True)
-class Marker:
+class Marker(Stored):
     """An unfinished recovery."""
 
     recovery: str
@@ -86,24 +90,13 @@ class Marker:
     replacements: tuple[Replacement, ...] = ()
     rebuild: Rebuild | None = None
     is_past_no_return: bool = False
-
-    def text(self) -> str:
-        return json.dumps(asdict(self), separators=(",", ":"))
+    fence: Fence | None = None
+    """The fence before the recovery."""
 
 
 def parse_marker(workload: Workload) -> Marker | None:
     """Return the StatefulSet's marker, if it has one. Raises RemoteError if it is malformed."""
-    if MARKER not in workload.annotations:
-        return None
-    try:
-        return decode(Marker, json.loads(workload.annotations[MARKER]))
-    except ValueError as error:
-        raise RemoteError(
-            str(workload.target),
-            expected=f"a marker of Requorum in the annotation {MARKER}",
-            found=str(error),
-            advice="Use the version of Requorum that began the recovery. If the annotation was edited, undo that.",
-        ) from None
+    return parse_annotation(Marker, MARKER, workload.annotations, workload.target)
 
 
 def describe_restore(request: str, cluster_id: str) -> str:

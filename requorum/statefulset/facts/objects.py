@@ -9,6 +9,8 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from requorum.inventory.statefulset import Target
+from requorum.statefulset.facts.annotations import parse_annotation
+from requorum.statefulset.facts.fence import FENCE, Fence
 from requorum.statefulset.facts.settings import Json, Settings, read_settings
 
 OWNER_LABEL = "requorum/statefulset"
@@ -20,6 +22,11 @@ ABSENT_DIGEST = "sha256:" + "0" * 64
 """No image has this digest. A pod that is given it stays where it is, but runs no etcd."""
 PULL_FAILURES = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 REVISION_LABEL = "controller-revision-hash"
+NO_SCHEDULER = "requorum-never"
+
+
+def ordinal_of(name: str) -> int:
+    return int(name.rpartition("-")[2])
 
 
 def find_etcd_container(spec: Json) -> Json:
@@ -109,6 +116,11 @@ class Pod(KubernetesObject):
         return OWNER_LABEL in self.labels
 
     @property
+    def is_placeholder(self) -> bool:
+        """It only holds a member's name, and is never scheduled."""
+        return self.spec.get("schedulerName") == NO_SCHEDULER
+
+    @property
     def is_parked(self) -> bool:
         """Requorum has given it an image that does not exist."""
         return str(self.container["image"]).endswith(ABSENT_DIGEST)
@@ -191,8 +203,32 @@ class Workload(KubernetesObject):
     def deletes_claims_when_scaled(self) -> bool:
         return bool(self.spec.get("persistentVolumeClaimRetentionPolicy", {}).get("whenScaled") == "Delete")
 
+    @property
+    def starts_in_parallel(self) -> bool:
+        return self.spec.get("podManagementPolicy") == "Parallel"
+
+    @property
+    def fence(self) -> Fence | None:
+        """Raises RemoteError if its annotation is malformed."""
+        return parse_annotation(Fence, FENCE, self.annotations, self.target)
+
+    @property
+    def original_start(self) -> int | None:
+        """`ordinals.start` as it is without a fence; None if the spec has no `ordinals`."""
+        if fence := self.fence:
+            return fence.start
+        return self.spec["ordinals"].get("start", 0) if "ordinals" in self.spec else None
+
+    @property
+    def pods_in_range(self) -> tuple[str, ...]:
+        """The pods that the controller keeps running."""
+        return self._names_from(self.spec.get("ordinals", {}).get("start", 0), self.replicas)
+
     def pod_names(self, count: int) -> tuple[str, ...]:
-        first = self.spec.get("ordinals", {}).get("start", 0)
+        """Return the names of the first members, whether or not they are fenced."""
+        return self._names_from(self.original_start or 0, count)
+
+    def _names_from(self, first: int, count: int) -> tuple[str, ...]:
         return tuple(f"{self.name}-{ordinal}" for ordinal in range(first, first + count))
 
     @property

@@ -82,6 +82,8 @@ class Survey:
     """Why one running pod cannot resolve the name of another."""
     has_restore_list: bool = False
     """`RESTORE_LIST` exists, or could not be looked for."""
+    has_ordinals: bool = True
+    """Kubernetes supports `ordinals.start`."""
 
     @property
     def target(self) -> Target:
@@ -96,6 +98,12 @@ class Survey:
     def replacements(self) -> tuple[Replacement, ...]:
         """The replacements that an earlier run has begun."""
         return self.marker.replacements if self.marker else ()
+
+    @property
+    def fenced(self) -> tuple[str, ...]:
+        """The pods that an earlier run has fenced."""
+        fence = self.workload.fence
+        return fence.pods if fence else ()
 
     @property
     def serving(self) -> list[Replica]:

@@ -24,9 +24,11 @@ from requorum.statefulset.rules.causes import (
     find_full_volume,
     find_pod_cause,
 )
+from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
 from requorum.statefulset.rules.members import check_served_data, check_strangers
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.repair import plan_repair
+from requorum.statefulset.rules.rollout import check_staged_image
 from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum, check_storage
 from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refuse_if
 
@@ -72,6 +74,7 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     if survey.serving and not request and not is_stopping:
         work = plan_repair(survey, decisions, inspector)
     work = work or plan_outage(survey, decisions, inspector, request, run)
+    refuse_if(check_staged_image(survey, work.restarted))
     return replace(work, rebuild=work.rebuild or rebuild)
 
 
@@ -104,7 +107,7 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions
         if replica.name not in rebuild.pods and replica.status and f"{replica.status.cluster_id:x}" == cluster_id:
             joined.append(replica.name)
     quota = survey.replicas[rebuild.pods[0]].settings.quota
-    return Work(
+    work = Work(
         rebuild=rebuild,
         start=start,
         frees_space=rebuild.restored is not None and not has_room(rebuild.restored.size, quota),
@@ -112,6 +115,7 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions
         kept=(*restored, *joined),
         lost=tuple(name for name in survey.replicas if name not in present),
     )
+    return fence_after_rebuild(survey, work)
 
 
 def _is_restored_already(survey: Survey, request: str) -> bool:
@@ -164,7 +168,7 @@ def _describe_work(survey: Survey, work: Work) -> Diagnosis:
     elif not survey.serving:
         verdict = Verdict.RESTARTABLE
     else:
-        verdict = Verdict.DEGRADED if work.start or work.repairs else Verdict.HEALTHY
+        verdict = Verdict.DEGRADED if work.start or work.repairs or work.moves_fence else Verdict.HEALTHY
     reasons = [Routine(f"{replacement.pod}: {replacement.reason}") for replacement in work.replacements]
     return replace(
         state,
@@ -193,9 +197,11 @@ def find_faults(survey: Survey) -> list[Problem]:
     """Return everything that keeps a cluster from being healthy, as far as that shows without its volumes."""
     if refused := list(check_login(survey)):
         return refused
-    problems = [*check_served_data(survey), *check_dns(survey)]
+    problems = [*check_served_data(survey), *check_dns(survey), *check_fence(survey)]
     problems += check_strangers(survey, survey.members.members, UNDECIDED)
     for replica in survey.failed:
+        if replica.name in survey.fenced and replica.name not in survey.workload.pods_in_range:
+            continue
         if replica.settings.data_dir and not replica.claims:  # Any other remedy could replace the pod, and its data.
             problems += check_storage(survey, [replica])
             continue

@@ -31,8 +31,10 @@ def examine_members(
 ) -> Examined:
     """Read the volumes of some members. Raises RefusalError if a cause outside etcd has to be removed first."""
     refuse_if(check_storage(survey, replicas))
-    causes = [find_pod_cause(survey, replica) for replica in replicas if not replica.is_serving]
-    lost = _require_no_causes(survey, list(filter(None, causes)), decisions)
+    lost = _find_just_fenced(survey, replicas)
+    failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
+    causes = [find_pod_cause(survey, replica) for replica in failed]
+    lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
     refuse_if(check_dns(survey), may_pass=True)
 
     volumes = inspector.volumes([replica for replica in replicas if replica.name not in lost])
@@ -44,6 +46,14 @@ def examine_members(
             causes.append(find_full_volume(survey.replicas[name], volume.listing.room))
     lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
     return Examined({name: volume for name, volume in volumes.items() if name not in lost}, lost)
+
+
+def _find_just_fenced(survey: Survey, replicas: Sequence[Replica]) -> tuple[str, ...]:
+    """Return the pods that the unfinished recovery has fenced. It ends without them, as was confirmed."""
+    fence = survey.workload.fence
+    if fence is None or survey.marker is None or fence.recovery != survey.marker.recovery:
+        return ()
+    return tuple(replica.name for replica in replicas if replica.name in fence.pods)
 
 
 def _require_no_causes(survey: Survey, causes: Sequence[Problem], decisions: Decisions) -> tuple[str, ...]:

@@ -23,6 +23,7 @@ from requorum.statefulset.facts.marker import PLAIN_RESTORE, Rebuild, Replacemen
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
+from requorum.statefulset.rules.fence import choose_new_members, fence_after_rebuild
 from requorum.statefulset.rules.members import (
     Examined,
     ask_among_volumes,
@@ -54,8 +55,9 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     discarded = _find_discarded(survey, volumes, decisions, inspector, is_restore=request.startswith(PLAIN_RESTORE))
     sources = {pod: volume for pod, volume in volumes.items() if volume.has_writes and pod not in discarded}
 
+    has_chosen = not set(discarded) <= set(survey.fenced)
     begun = survey.rebuild if survey.rebuild and survey.rebuild.stage == "stopping" else None
-    if not (request or begun or discarded or survey.serving or has_pod_that_restores(survey)):
+    if not (request or begun or has_chosen or survey.serving or has_pod_that_restores(survey)):
         work = _plan_start(survey, examined, decisions, inspector)
         if work is not None:
             return work
@@ -63,14 +65,24 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     refuse_if(check_scaling(survey.workload))
     if sources:
         refuse_if(check_strangers(survey, _newest_membership(sources).members, decisions))
-    pods = tuple(pod for pod, volume in volumes.items() if volume.listing)
-    if not pods:
-        patch = json.dumps({"spec": {"replicas": len(survey.replicas)}})
+    mounted = [pod for pod, volume in volumes.items() if volume.listing]
+    if not mounted:
+        patch = json.dumps({"spec": {"replicas": len(survey.replicas) - len(survey.fenced)}})
         scale = survey.target.command("patch", f"statefulset/{survey.workload.name}", "-p", patch)
         remedy = lines("Let the StatefulSet create its claims, and then restore a snapshot:", scale)
         raise RefusalError([Problem("claim-pending", "", "No member has a volume.", remedy)])
     forecast = inspector.forecast(tuple(sources), decisions)
+    fence = survey.workload.fence
+    if fence and sources and set(sources) <= set(fence.pods):
+        later_writes = "This data is from before the fence. Every write since then is lost."
+        needs = forecast.needs | Decisions(accept_loss=True)
+        forecast = replace(forecast, losses=(*forecast.losses, later_writes), needs=needs)
     refuse_if([*check_accepted(forecast, decisions), *_check_restorable(survey, volumes, forecast)])
+
+    intact = [pod for pod, volume in sources.items() if not volume.damage]
+    old_voters = len(_newest_membership(sources).voters) if sources else 0
+    members = choose_new_members(survey, examined.lost, mounted, intact, old_voters or len(survey.replicas))
+    pods = tuple(pod for pod in members if pod in mounted)
 
     losses = list(forecast.losses)
     if discarded:
@@ -80,16 +92,17 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     if begun:
         rebuild = replace(rebuild, name=begun.name, restored=begun.restored)
     frees_space = not has_room(forecast.size, survey.replicas[pods[0]].settings.quota)
-    return Work(
+    work = Work(
         rebuild=rebuild,
         forecast=forecast,
         start=pods,
         frees_space=frees_space,
         usage=_find_full_usage(sources),
-        replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in volumes if pod not in pods),
+        replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in members if pod not in pods),
         kept=pods,
-        lost=examined.lost,
+        lost=tuple(pod for pod in survey.replicas if pod not in members),
     )
+    return fence_after_rebuild(survey, work)
 
 
 def _find_full_usage(volumes: Mapping[str, Volume]) -> Usage | None:
@@ -107,13 +120,20 @@ def _find_discarded(
     if is_restore:
         return ()
     written = [pod for pod, volume in volumes.items() if volume.has_writes]
+    given_up: tuple[str, ...] = ()
+    if decisions.survivor in set(written) & set(survey.fenced):
+        given_up = tuple(pod for pod in written if pod not in survey.fenced)
+    elif set(written) - set(survey.fenced):  # The operator has chosen that cluster when the fence was set.
+        given_up = tuple(pod for pod in written if pod in survey.fenced)
+    written = [pod for pod in written if pod not in given_up]
+
     conflicts = [set(pair) for pair in combinations(written, 2) if _are_in_conflict(survey, *pair, inspector)]
     if decisions.survivor in written:
-        return tuple(pod for pod in written if {decisions.survivor, pod} in conflicts)
+        return (*given_up, *(pod for pod in written if {decisions.survivor, pod} in conflicts))
     if conflicts or len(survey.histories) > 1:
         choices = {pod: volumes[pod] for pod in written}
         raise RefusalError([ask_among_volumes("The volumes have different histories.", choices)])
-    return ()
+    return given_up
 
 
 def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector) -> bool:
@@ -137,20 +157,26 @@ def _plan_start(survey: Survey, examined: Examined, decisions: Decisions, inspec
     volumes = examined.volumes
     if not volumes or any(volume.is_changing_members for volume in volumes.values()):
         return None
-    cluster = _newest_membership(volumes)
+    # A fenced volume belongs to the earlier cluster, whose Raft index says nothing about the present one.
+    current = {name: volume for name, volume in volumes.items() if name not in survey.fenced}
+    if not current:
+        return None
+    cluster = _newest_membership(current)
     has_writes = any(volume.has_writes for volume in volumes.values())
     intact = []
     replacements = []
     for name, volume in volumes.items():
         replica = survey.replicas[name]
         if fault := find_data_fault(replica, volume, cluster, has_writes=has_writes):
-            replacements.append(Replacement(name, fault, f"{volume.member_id:x}"))
+            replacements.append(
+                Replacement(name, fault, f"{volume.member_id:x}", discards_writes=name in survey.fenced)
+            )
         else:
             intact.append(replica)
     if len(intact) < cluster.quorum or _have_moved(intact, cluster):
         return None
     newest = max((volumes[replica.name] for replica in intact), key=lambda volume: volume.highest_revision)
-    if any(volume.revision > newest.highest_revision for volume in volumes.values()):
+    if any(volume.revision > newest.highest_revision for volume in current.values()):
         return None  # Only a salvage keeps what a damaged volume has beyond the intact ones.
 
     stopped = [replica for replica in intact if needs_new_pod(survey, replica) or replica.log.is_out_of_space]

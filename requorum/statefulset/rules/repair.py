@@ -20,6 +20,7 @@ from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
+from requorum.statefulset.rules.fence import fence_after_repair, is_given_up, postpone_cut_off_joins
 from requorum.statefulset.rules.members import (
     ask_among_volumes,
     check_served_data,
@@ -64,7 +65,8 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         elif _has_other_writes(name, volume, kept[0], inspector):
             if decisions.survivor == name:
                 return None
-            _require_survivor(name, volume, kept, decisions, inspector)
+            if not is_given_up(survey, name, kept[0]):
+                _require_survivor(name, volume, kept, decisions, inspector)
             replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
         elif begun:
             replacements += begun
@@ -144,6 +146,7 @@ def _require_survivor(
 
 def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_size: int, inspector: Inspector) -> Work:
     """Return the work with the members to remove. Raises RefusalError unless the new members have room."""
+    work = fence_after_repair(survey, postpone_cut_off_joins(survey, work), cluster)
     joiners = [survey.replicas[name] for name in work.replaced]
     refuse_if(check_storage(survey, joiners))
     problems = []

@@ -53,6 +53,12 @@ class Work:
     """The pods that are left out."""
     usage: Usage | None = None
     """What has filled the quota, if it is full."""
+    fenced: tuple[str, ...] = ()
+    """The pods that are outside the StatefulSet's range after the run."""
+    unfenced: tuple[str, ...] = ()
+    """The members of an earlier cluster that stay inside that range."""
+    moves_fence: bool = False
+    """The fence is set, changed or removed."""
 
     @property
     def replaced(self) -> tuple[str, ...]:

@@ -11,9 +11,11 @@ from typing import Any
 from requorum.statefulset.access.proxy import Response
 from requorum.statefulset.facts.objects import Pod, Workload
 from requorum.statefulset.facts.settings import Json
+from tests.unit.statefulset.builders import claims
 
 STATEFULSET = "/apis/apps/v1/namespaces/shop/statefulsets/etcd"
 PODS = "/api/v1/namespaces/shop/pods"
+CLAIMS = "/api/v1/namespaces/shop/persistentvolumeclaims"
 REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 
@@ -24,6 +26,11 @@ class FakeApi:
         self.versions = [deepcopy(workload.manifest)]
         """Every state that the StatefulSet has had."""
         self.pods = {pod.name: pod.manifest for pod in pods}
+        self.claims = {name: claim.manifest for number in range(3) for name, claim in claims(number).items()}
+        self.unreachable: set[str] = set()
+        """The pods that stay after their deletion."""
+        self.unknown_fields: set[str] = set()
+        """The fields that a patch of the StatefulSet drops silently."""
         self.denied_verbs: set[str] = set()
         self.status_updates = 0
         """How many of the next merge patches find that the resource version has advanced."""
@@ -48,6 +55,13 @@ class FakeApi:
             return self._patch(body)
         if (method, path, content_type) == ("PATCH", STATEFULSET, "application/strategic-merge-patch+json"):
             return self._annotate(**body)
+        if (method, path) == ("PATCH", f"{STATEFULSET}?dryRun=All"):
+            self._patch(body)
+            return self.versions.pop()
+        if (method, path) == ("GET", CLAIMS):
+            return {"items": list(self.claims.values())}
+        if method == "PATCH" and path.startswith(PODS) and body == {"metadata": {"labels": None}}:
+            return self._remove_labels(path.removeprefix(f"{PODS}/"))
         if (method, path) == ("GET", PODS):
             return {"items": list(self.pods.values())}
         if (method, path) == ("POST", PODS):
@@ -73,6 +87,8 @@ class FakeApi:
             fields = patched
             for parent in parents:
                 fields = fields[parent]
+            if key in self.unknown_fields:
+                continue
             if operation["op"] == "add":
                 fields[key] = operation["value"]
             elif operation["op"] == "remove" and key in fields:
@@ -99,4 +115,13 @@ class FakeApi:
             return Response(404, "NotFound")
         if options["preconditions"]["uid"] != self.pods[name]["metadata"]["uid"]:
             return Response(409, "Conflict")
+        if name in self.unreachable:
+            self.pods[name]["metadata"]["deletionTimestamp"] = "2026-03-01T02:00:00Z"
+            return self.pods[name]
         return self.pods.pop(name)
+
+    def _remove_labels(self, name: str) -> Json | Response:
+        if name not in self.pods:
+            return Response(404, "NotFound")
+        self.pods[name]["metadata"].pop("labels", None)
+        return self.pods[name]

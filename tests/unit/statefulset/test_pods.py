@@ -78,3 +78,10 @@ def test_no_pod_is_deleted_without_the_lock(api, session):
     with pytest.raises(ChangeFailedError, match="run r2"):
         apply(session, StartMember("etcd-0", TRICKY))
     assert session.pods()["etcd-0"].uid == "pod-0"
+
+
+def test_a_name_is_held_without_binding_a_new_claim(api, session):
+    api.claims["data-etcd-1"]["status"]["phase"] = "Pending"
+    del api.claims["data-etcd-2"]
+    apply(session, HoldNames("", TRICKY, PODS))
+    assert [session.pods()[name].is_placeholder for name in PODS] == [False, True, True]

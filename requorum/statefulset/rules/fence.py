@@ -1,0 +1,176 @@
+"""Keep the members that a rebuild leaves out from running again.
+
+Invariant: Kubernetes cannot start a quorum of old members. It creates pods only for the ordinals from `ordinals.start`
+on, as many as `replicas` says, so the fence narrows that range to the members of the new cluster.
+
+A range has no gaps. An old member may stay between two new ones only if the old members have no quorum, because an etcd
+that starts without quorum serves nothing. Otherwise the new cluster gets the pods on one side of it, and the others wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
+
+from requorum import invocation
+from requorum.decisions import Decisions
+from requorum.diagnosis.wording import command, lines
+from requorum.etcd.storage.membership import quorum_of
+from requorum.facts.state.api import MemberList
+from requorum.problems import Evidence, Problem
+from requorum.statefulset.facts.settings import BITNAMI_VOLUME
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.rules.work import Work
+
+_WHAT_LIFTS_IT = (
+    "Anything that sets the replicas lifts the fence, such as `kubectl scale`, `kubectl apply`, `helm upgrade`, "
+    "an autoscaler or a GitOps sync."
+)
+
+
+def choose_new_members(
+    survey: Survey, lost: Collection[str], mounted: Collection[str], intact: Collection[str], old_voters: int
+) -> tuple[str, ...]:
+    """Return the pods that form a rebuilt cluster. At least one of them is among those with a `mounted` volume."""
+    # With OrderedReady, the controller would recreate no deleted pod above an old member, which is never Ready.
+    may_have_gaps = survey.workload.starts_in_parallel and len(lost) < quorum_of(old_voters) and not survey.fenced
+    if may_have_gaps:
+        return tuple(name for name in survey.replicas if name not in lost)
+
+    def merit(stretch: Sequence[str]) -> tuple[bool, int, int]:
+        has_volume = any(name in mounted for name in stretch)
+        return has_volume, len(stretch), sum(name in intact for name in stretch)
+
+    return max(_split_at(survey, lost), key=merit)
+
+
+def postpone_cut_off_joins(survey: Survey, work: Work) -> Work:
+    """Leave a fenced pod out if the range could reach it only by including one that is still lost."""
+    waiting: list[str] = []
+    for stretch in _split_at(survey, set(survey.fenced) & set(work.lost)):
+        if set(stretch).isdisjoint(work.kept):
+            waiting += stretch
+    replacements = tuple(replacement for replacement in work.replacements if replacement.pod not in waiting)
+    lost = tuple(name for name in survey.replicas if name in work.lost or name in waiting)
+    return replace(work, replacements=replacements, lost=lost)
+
+
+def fence_after_rebuild(survey: Survey, work: Work) -> Work:
+    """Return the work with its fence. A pod that is lost after its old data was moved aside needs none."""
+    restored = work.rebuild.pods if work.rebuild else ()
+    return _with_fence(survey, work, [name for name in work.lost if name not in restored])
+
+
+def fence_after_repair(survey: Survey, work: Work, cluster: MemberList) -> Work:
+    """Return the work with its fence. A lost minority of the serving cluster needs none, because it has no quorum."""
+    old = []
+    for name in work.lost:
+        if not any(map(survey.replicas[name].is_listed_as, cluster.members)):
+            old.append(name)
+    if not survey.fenced and len(old) < quorum_of(len(survey.replicas)):
+        return work
+    return _with_fence(survey, work, old)
+
+
+def find_outside(survey: Survey, old: Collection[str]) -> tuple[str, ...]:
+    """Return those of the old members that a range with all other pods leaves out."""
+    names = list(survey.replicas)
+    positions = [position for position, name in enumerate(names) if name not in old]
+    first = positions[0] if survey.has_ordinals else 0
+    return (*names[:first], *names[positions[-1] + 1 :])
+
+
+def _with_fence(survey: Survey, work: Work, old: Sequence[str]) -> Work:
+    fenced = find_outside(survey, old)
+    return replace(
+        work,
+        fenced=fenced,
+        unfenced=tuple(name for name in old if name not in fenced),
+        moves_fence=fenced != survey.fenced or _is_lifted(survey),
+    )
+
+
+def _split_at(survey: Survey, gaps: Collection[str]) -> Iterator[tuple[str, ...]]:
+    for is_gap, names in groupby(survey.replicas, key=lambda name: name in gaps):
+        if not is_gap:
+            yield tuple(names)
+
+
+def _is_lifted(survey: Survey) -> bool:
+    members = tuple(name for name in survey.replicas if name not in survey.fenced)
+    return bool(survey.fenced) and survey.workload.pods_in_range != members
+
+
+def is_given_up(survey: Survey, name: str, serving: Replica) -> bool:
+    """Return whether the operator has already chosen the serving cluster over the data of this pod."""
+    fence = survey.workload.fence
+    if fence is None or serving.status is None:
+        return False
+    return name in fence.pods and fence.cluster_id == f"{serving.status.cluster_id:x}"
+
+
+def check_fence(survey: Survey) -> Iterator[Problem]:
+    """Yield what a check has to say about the fence."""
+    fence = survey.workload.fence
+    if fence is None:
+        return
+    in_range = survey.workload.pods_in_range
+    for name in fence.pods:
+        if name not in in_range:
+            summary = f"Recovery {fence.recovery} has fenced it, so the StatefulSet does not start its pod."
+            yield Problem("pod-fenced", name, summary, lines(_WHAT_LIFTS_IT, _advise_return(fence.pods)))
+    if _is_lifted(survey) and not survey.marker:
+        summary = (
+            f"Something has changed the StatefulSet's range to {', '.join(in_range) or 'no pod'}, "
+            f"although recovery {fence.recovery} had fenced {', '.join(fence.pods)}."
+        )
+        problem = Problem(
+            "fence-lifted", "", summary, "Stop whatever sets the replicas.", evidence=Evidence.UNREACHABLE_HOST
+        )
+        decision = Decisions(lost=fence.pods)
+        yield problem.offering(
+            decision,
+            "This command replaces the old members whose volumes can be mounted, and fences the others again:",
+            command(invocation.command("recovery", adding=decision)),
+        )
+
+
+def describe_fence(survey: Survey, work: Work) -> str:
+    """Return what keeps the members that are left out from serving, and the limits of that."""
+    sentences = []
+    if work.fenced:
+        members = ", ".join(name for name in survey.replicas if name not in work.fenced)
+        sentences += [
+            f"The StatefulSet is narrowed to {members}, so that it cannot start {', '.join(work.fenced)}.",
+            _WHAT_LIFTS_IT,
+            "Old pods leave the Service, but existing connections in a network partition are not cut.",
+        ]
+    if work.unfenced:
+        sentences += _describe_unfenced(survey, work)
+    return lines(*sentences)
+
+
+def _describe_unfenced(survey: Survey, work: Work) -> Iterator[str]:
+    names = ", ".join(work.unfenced)
+    if len(work.unfenced) < quorum_of(len(survey.replicas)):
+        yield f"Kubernetes can start {names} again, but the old members have no quorum and cannot accept writes."
+    else:
+        yield (
+            f"{names} are NOT FENCED, because the StatefulSet's range cannot leave them out. They would serve as a "
+            "second cluster behind the same Service, so keep their nodes and volumes offline while clients run."
+        )
+    if survey.replicas[work.unfenced[0]].settings.data_dir.startswith(BITNAMI_VOLUME):
+        yield f"Bitnami's start script may erase the data of {names}. To keep it, copy it before it runs again."
+
+
+def advise_on_fence(survey: Survey, work: Work) -> str:
+    """Return what is left to do about the members that a run has left out."""
+    return lines(describe_fence(survey, work), _advise_return(work.fenced) if work.fenced else "")
+
+
+def _advise_return(fenced: Sequence[str]) -> str:
+    return lines(
+        f"Once the lost volumes are back, this command replaces {', '.join(fenced)} and restores the original spec:",
+        command(invocation.plain_recovery()),
+    )

@@ -1,0 +1,83 @@
+"""Keep a recovery from carrying out an upgrade that is only staged.
+
+Requorum's pods and the members that it starts come from the present template. With a `partition` or with `OnDelete`,
+that template can have an image that the operator has not released to the members yet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from requorum.diagnosis.wording import lines
+from requorum.problems import Problem
+from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Pod, Workload
+from requorum.statefulset.facts.survey import Survey
+
+
+def check_staged_image(survey: Survey, restarted: Collection[str]) -> Iterator[Problem]:
+    """Yield a problem if some of these members would get an image that the update strategy withholds from them."""
+    workload = survey.workload
+    strategy = workload.spec.get("updateStrategy", {})
+    pods = _list_outdated_pods(survey)
+    images = [pod.container["image"] for pod in pods if _has_other_image(workload, pod)]
+    if strategy.get("type") == "OnDelete":
+        setting = "`OnDelete`"
+        to_continue = "set `updateStrategy.type` to RollingUpdate"
+        held_back = [pod.name for pod in pods if _has_other_image(workload, pod)]
+    else:
+        partition = strategy.get("rollingUpdate", {}).get("partition", 0)
+        setting = f"`partition: {partition}`"
+        to_continue = "set the partition to 0"
+        is_staged = workload.status.get("currentRevision", workload.revision) != workload.revision
+        has_same_image = bool(pods) and not images
+        held_back = list(survey.replicas)[:partition] if is_staged and not has_same_image else []
+
+    affected = ", ".join(name for name in held_back if name in restarted)
+    if not affected:
+        return
+    summary = (
+        f"The template has the image {workload.container['image']}, but {setting} keeps {affected} "
+        "on an earlier template. A recovery would start the staged one there."
+    )
+    remedy = "Put the earlier template back, and rerun."
+    if images:
+        image = f"{workload.container['name']}={images[0]}"
+        remedy = lines(
+            "Put the earlier image back, and rerun. This can restart any pod that already has the new one.",
+            survey.target.command("set", "image", f"statefulset/{workload.name}", image),
+        )
+    yield Problem(
+        "update-staged", "", summary, lines(remedy, f"Only if you want the update now, {to_continue} instead.")
+    )
+
+
+def describe_rollout(survey: Survey, restarted: Collection[str]) -> str:
+    """Return which of these members get a newer template than their pods have."""
+    pods = [pod for pod in _list_outdated_pods(survey) if pod.name in restarted]
+    if not pods:
+        return ""
+    description = (
+        f"The pod template has changed, and {', '.join(pod.name for pod in pods)} will start with the new one."
+    )
+    if any(_has_other_image(survey.workload, pod) for pod in pods):
+        description += f" Its image is {survey.workload.container['image']}."
+    return description
+
+
+def _list_outdated_pods(survey: Survey) -> list[Pod]:
+    """Return the pods of an earlier template, except for those whose image could never be pulled."""
+    outdated = []
+    for replica in survey.replicas.values():
+        pod = replica.pod
+        if pod is None or pod.labels.get(REVISION_LABEL) in (None, survey.workload.revision):
+            continue
+        if not pod.is_parked and pod.holdup.reason not in PULL_FAILURES:
+            outdated.append(pod)
+    return outdated
+
+
+def _has_other_image(workload: Workload, pod: Pod) -> bool:
+    """An admission webhook may have changed the registry of the pod's image, or added its digest."""
+    wanted = workload.container["image"].rpartition("/")[2]
+    present = pod.container["image"].rpartition("/")[2]
+    return wanted not in (present, present.partition("@")[0])

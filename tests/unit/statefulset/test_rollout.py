@@ -1,0 +1,38 @@
+"""A recovery does not start members on an image that is only staged."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.unit.statefulset.builders import EMPTY, PLAIN, absent, crashing, serving, survey, workload
+from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+
+PARTITION = {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}
+
+
+def staged(strategy, image="registry.invalid/etcd:3.6.4"):
+    changed = workload(spec={"updateStrategy": strategy}, image=image)
+    changed.manifest["status"] |= {"currentRevision": PLAIN.revision, "updateRevision": "etcd-new"}
+    return changed
+
+
+@pytest.mark.parametrize("strategy", [PARTITION, {"type": "OnDelete"}])
+def test_a_withheld_image_is_refused_with_the_way_back(strategy):
+    cluster = survey(crashing(0), serving(1), serving(2), of=staged(strategy))
+    assert "etcd=registry.invalid/etcd:3.5.16" in refusal(diagnose(cluster, {0: EMPTY}), "update-staged").remedy
+
+
+def test_without_an_old_pod_the_earlier_image_is_unknown():
+    cluster = survey(absent(0), absent(1), absent(2), of=staged(PARTITION))
+    assert "set image" not in refusal(diagnose(cluster), "update-staged").remedy
+
+
+def test_a_member_above_the_partition_is_replaced():
+    cluster = survey(serving(0), serving(1), crashing(2), of=staged(PARTITION))
+    assert work_of(diagnose(cluster, {2: EMPTY})).replaced == ("etcd-2",)
+
+
+@pytest.mark.parametrize("strategy", [PARTITION, {"type": "OnDelete"}])
+def test_a_staged_template_with_the_same_image_is_no_obstacle(strategy):
+    cluster = survey(crashing(0), serving(1), serving(2), of=staged(strategy, PLAIN.container["image"]))
+    assert work_of(diagnose(cluster, {0: EMPTY})).replaced == ("etcd-0",)
