@@ -245,3 +245,41 @@ def test_printed_commands_and_the_guide_recover_three_members_in_one_project(sho
         shop.etcdctl = f"docker exec {name} etcdctl"
         shop.wait_until_serving()
         shop.assert_whole()
+
+
+def printed_commands(output: str) -> str:
+    return "\n".join(re.findall(r"^ +((?:docker|cd) .*)", output, re.MULTILINE))
+
+
+@pytest.mark.full
+def test_the_printed_commands_move_data_and_wal_out_of_the_container(shop: Shop) -> None:
+    command = "etcd --data-dir /tmp/kv --wal-dir /tmp/log/wal"
+    shop.start(etcd1={"image": images.ETCD, "command": command, "user": "1001", "volumes": ["./data:/unused"]})
+    commands = printed_commands(shop.init(exit=1))
+    commands = commands.replace("DIRECTORY", f"{DIRECTORY}/kv").replace("WAL_PATH", f"{DIRECTORY}/wal")
+    shop.shell(f"! {{ {commands}; }}")
+    shop.assert_whole()
+    shop.shell(r"mkdir kv; sed -i 's,\(.*\)./data:/unused,\1./kv:/tmp/kv\n\1./wal:/tmp/log/wal,' compose.yaml")
+    shop.shell(commands)
+    shop.wait_until_serving()
+    shop.assert_whole()
+    shop.init()
+
+
+@pytest.mark.full
+def test_the_printed_commands_return_to_an_old_volume(shop: Shop) -> None:
+    shop.start(etcd1={**PLAIN, "volumes": ["data:/kv"], "restart": "always"})
+    shop.shell("docker compose down; echo 'name: renamed' >> compose.yaml; docker compose up -d")
+    shop.application_pid = shop.shell("docker inspect -f '{{.State.Pid}}' app")
+    shop.wait_until_serving()
+    shop.init()
+    refusal = shop.run("recover -i shop.yaml --confirm shop", exit=6)
+    assert "/shop_data/" in refusal
+    shop.shell(printed_commands(refusal))
+    shop.recover()
+    assert shop.shell("docker inspect -f '{{.HostConfig.RestartPolicy.Name}}' etcd1") == "always\n"
+
+    shop.shell("docker rm -f etcd1; docker volume rm renamed_data; docker compose up --no-start etcd1")
+    refusal = shop.run("recover -i shop.yaml --confirm shop", exit=6)
+    assert "/shop_data/" in refusal
+    shop.recover(re.findall(r"--survivor .*", refusal)[-1])

@@ -79,7 +79,7 @@ def test_init_then_data_in_the_container_then_an_anonymous_volume_and_another_po
     write(lab, {FILE: original.replace("      - data:/etcd-data\n", "")})
     lab.run(HOST, create)
     before = lab.run(HOST, f"echo {compose.CONTAINER}").stdout
-    assert "docker cp -a etcd:/etcd-data" in run(lab).output
+    assert "docker cp etcd:/etcd-data" in run(lab).output
     assert lab.run(HOST, f"echo {compose.CONTAINER}").stdout == before
 
     write(lab, {FILE: original.replace("data:/etcd-data", "/etcd-data").replace("2379:2379", "12379:2379")})

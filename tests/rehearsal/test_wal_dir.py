@@ -76,7 +76,7 @@ def test_a_wal_disk_inside_the_data_directory(lab3: Lab) -> None:
         f"systemctl stop etcd; mkdir -p {wal} && mount -t tmpfs tmpfs {wal} && chown -R etcd: {lab3.record.spec.data_dir}/member",
     )
     says = [f"A file system is mounted at {wal}, inside etcd's data"]
-    remedy = re.search(r"^ +(cp -aT .+)$", leaves_out(lab3, writes, ["etcd-1"], says).output, re.MULTILINE)
+    remedy = re.search(r"^ +(mkdir .+ cp -aT .+)$", leaves_out(lab3, writes, ["etcd-1"], says).output, re.MULTILINE)
     assert remedy
     lab3.run("etcd-1", remedy[1])
     joins_later(lab3, writes)

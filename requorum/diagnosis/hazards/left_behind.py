@@ -10,7 +10,7 @@ from shlex import quote
 
 from requorum import invocation
 from requorum.diagnosis.assessment.origins import revision_of
-from requorum.diagnosis.hazards.misplaced_data import is_intact_own_copy
+from requorum.diagnosis.hazards.misplaced_data import OTHER_VOLUME, is_intact_own_copy
 from requorum.diagnosis.wording import command, lines, names_of
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.nearby_data import NearbyData
@@ -37,7 +37,19 @@ def _describe(facts: HostFacts) -> str:
     revision = revision_of(facts)
     store = f"revision {revision}" if revision > 1 else "an empty store"
     copies = " and ".join(f"{copy.folder} (revision {copy.data.revision})" for copy in facts.left_behind)
-    return f"etcd serves {store} from {facts.conf.data_dir}, but there is more data in {copies}."
+    summary = f"etcd serves {store} from {facts.conf.data_dir}, but there is more data in {copies}."
+    if _has_other_volume(facts):
+        summary += f" {OTHER_VOLUME}"
+    return summary
+
+
+def _has_other_volume(facts: HostFacts) -> bool:
+    return any(copy.folder in facts.machine.volume_data for copy in facts.left_behind)
+
+
+def _needs_choice(facts: HostFacts) -> bool:
+    """Return whether the copies may be of different applications. With etcd's defaults, those even have the same IDs."""
+    return len(facts.left_behind) > 1 and _has_other_volume(facts)
 
 
 def _advise_return(hosts: Sequence[HostFacts], affected: Sequence[HostFacts]) -> str:
@@ -45,14 +57,17 @@ def _advise_return(hosts: Sequence[HostFacts], affected: Sequence[HostFacts]) ->
     if unfit := [facts for facts in affected if not _can_copy_back(facts)]:
         return lines(
             f"On {names_of(unfit)}, copying that data back is not enough to start the member.",
-            "If `data-dir` or `wal-dir` was changed, stop etcd on every host, put the old values back, and rerun.",
+            "If `data-dir`, `wal-dir` or a volume was changed, stop etcd on every host, put the old values back, and rerun.",
             f"Otherwise, `{invocation.subcommand('salvage')}` can make a snapshot from those files.",
         )
+    copy = "When all members have stopped, copy the data into place. This deletes nothing."
+    if any(map(_needs_choice, affected)):
+        copy += " If a host has several commands, run only the one for the data that you want, without its `#`."
     return lines(
-        "To return to that data, first stop etcd everywhere.",
+        "To return to that data, first stop etcd everywhere. Run the hosts' commands as root.",
         *_list_commands(hosts, lambda facts: facts.advisor.keep_stopped_command(facts)),
-        "When all members have stopped, copy the data into place. This deletes nothing.",
-        *_list_commands(affected, _copy_command),
+        copy,
+        *_list_commands(affected, _copy_commands),
         "Then let Requorum start the members:",
         command(invocation.command("recovery")),
     )
@@ -73,15 +88,22 @@ def _can_copy_back(facts: HostFacts) -> bool:
     return not facts.conf.own_wal_dir and is_intact_own_copy(facts, _newest_copy(facts).data)
 
 
-def _copy_command(facts: HostFacts) -> str:
-    newest = _newest_copy(facts)
-    _, last_index = newest.data.last or (0, 0)
+def _copy_commands(facts: HostFacts) -> str:
+    if not _needs_choice(facts):
+        return _copy_command(facts, _newest_copy(facts))
+    intact = [copy for copy in facts.left_behind if is_intact_own_copy(facts, copy.data)]
+    return "\n  ".join(f"# {_copy_command(facts, copy)}" for copy in intact)
+
+
+def _copy_command(facts: HostFacts, copy: NearbyData) -> str:
+    _, last_index = copy.data.last or (0, 0)
     # This name tells the next run that the data is a copy, which may be an old one.
     aside = f"{COPY_PREFIX}{last_index}-manual"
     steps = (
         f"cd {quote(facts.conf.data_dir)}",
-        f"cp -aT {quote(newest.folder)} member.copy",
+        "copy=$(mktemp -d member.XXXXXX)",
+        f'cp -aT {quote(copy.folder)} "$copy"',
         f"mv -T member {aside}",
-        "mv -T member.copy member",
+        'mv -T "$copy" member',
     )
     return " && ".join(steps)

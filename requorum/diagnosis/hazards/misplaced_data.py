@@ -22,6 +22,10 @@ from requorum.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
 from requorum.problems import REBUILD, Evidence, Problem
 
+OTHER_VOLUME = (
+    "A container gets a new volume if its project or volume is renamed, or if its volume has no name. "
+    "But an unused volume may also be another application's, so check whose it is."
+)
 _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within {SECONDS} s."
 
 
@@ -183,6 +187,8 @@ def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, s
     if facts.machine.nearby_data:
         in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
         summary = f"There is etcd data in {', '.join(facts.machine.nearby_data)}, but {in_place.format(conf.data_dir)}."
+        if set(facts.machine.nearby_data) & set(facts.machine.volume_data):
+            summary += f" {OTHER_VOLUME}"
         if _own_copies([facts]):
             return summary, f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
         return summary, lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())

@@ -8,6 +8,7 @@ the steps of that repair.
 from __future__ import annotations
 
 import re
+from shlex import quote
 
 from requorum.diagnosis.preflight.space import SEGMENT, Use, check_space
 from requorum.diagnosis.wording import etcdctl, lines
@@ -168,12 +169,13 @@ def _nested_mount(facts: HostFacts, path: str) -> Problem:
             f"Make etcd's user the owner of {path}, because etcd recreates that subdirectory. "
             "If there is a WAL already, stop etcd and move the WAL into the subdirectory first.",
         )
+    quoted = quote(path)
     if _is_unrelated_mount(facts, path):
         return Problem(
             "data-nested-mount",
             facts.name,
             f"A file system without etcd data is mounted at {path}, inside the data directory. It cannot be moved aside.",
-            f"Unmount it. You can mount it elsewhere, or in the same place after this host has joined.\n  umount {path}",
+            f"Unmount it. You can mount it elsewhere, or in the same place after this host has joined.\n  umount {quoted}",
         )
     alternative = (
         f"To keep using that disk instead, mount it at {conf.data_dir} with its contents in a directory `member`.\n"
@@ -184,7 +186,8 @@ def _nested_mount(facts: HostFacts, path: str) -> Problem:
         f"A file system is mounted at {path}, inside etcd's data. "
         "It cannot be moved aside, and it would hide the new data after the next boot.",
         "Stop etcd on this host. Replace the mount with a copy of its contents:\n"
-        f"  cp -aT {path} {path}.copy && umount {path} && mv -T {path} {path}.below && mv -T {path}.copy {path}\n"
+        f"  mkdir {quoted}.copy && cp -aT {quoted} {quoted}.copy && umount {quoted} && "
+        f"mv -T {quoted} {quoted}.below && mv -T {quoted}.copy {quoted}\n"
         f"{alternative if path.endswith('/member') else ''}"
         "Then remove its line from /etc/fstab and run:\n"
         "  systemctl daemon-reload",

@@ -172,6 +172,8 @@ class Surveyor:
             located, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())
         )
         found |= reached
+        with_volumes = [name for name, facts in reached.items() if facts.machine.volume_data]
+        reached |= each(with_volumes, "data", lambda name: self._with_volume_data(reached[name]))
         if quorum:
             serving = [name for name, facts in reached.items() if facts.machine.nearby_data and facts.api.is_healthy]
             reached |= each(serving, "data", lambda name: self._with_data_left_behind(reached[name]))
@@ -446,17 +448,31 @@ class Surveyor:
             facts, nearby_data=near, machine=replace(facts.machine, nearby_data=tuple(one.folder for one in near))
         )
 
+    def _with_volume_data(self, facts: HostFacts) -> HostFacts:
+        """Count the data in an unused volume as nearby, if it was written to and lists this host as a member."""
+        nearby = list(facts.machine.nearby_data)
+        for path in facts.machine.volume_data:
+            db = self._read_own_database(facts, path)
+            if db and db.revision > 1 and path not in nearby:
+                nearby.append(path)
+        return replace(facts, machine=replace(facts.machine, nearby_data=tuple(nearby)))
+
+    def _read_own_database(self, facts: HostFacts, path: str) -> Db | None:
+        """Return the database of a `member` directory; None unless it is readable and lists this host as a member."""
+        try:
+            db = read_database(self.remotes[facts.name], f"{path}/snap", read_db())
+        except (DataError, RemoteError):
+            return None
+        lists_host = any(set(member.peer_urls) & set(facts.conf.peer_urls) for member in db.members)
+        return db if lists_host else None
+
     def _with_data_left_behind(self, facts: HostFacts) -> HostFacts:
         """Read the nearby data that is ahead of a healthy member. The WAL of an ordinary old copy is not read."""
         remote = self.remotes[facts.name]
         ahead = []
         for path in facts.machine.nearby_data:
-            try:
-                db = read_database(remote, f"{path}/snap", read_db())
-            except (DataError, RemoteError):
-                continue
-            lists_host = any(set(member.peer_urls) & set(facts.conf.peer_urls) for member in db.members)
-            if lists_host and db.revision > revision_of(facts):
+            db = self._read_own_database(facts, path)
+            if db and db.revision > revision_of(facts):
                 copy = self._read_nearby(remote, path, ())
                 ahead.append(replace(copy, data=replace(copy.data, db=db)))
         return replace(facts, left_behind=tuple(ahead))

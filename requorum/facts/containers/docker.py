@@ -208,6 +208,8 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
         for mount in listed
         if mount.get("Type") in ("bind", "volume") and mount.get("Source") not in (FORCE, FORCE_CONFIG)
     ]
+    tmpfs = [mount["Destination"] for mount in listed if mount.get("Type") == "tmpfs"]
+    tmpfs += host_config.get("Tmpfs") or ()
     return Container(
         id=found.get("Id") or found["ID"],
         name=found["Name"].removeprefix("/"),
@@ -230,6 +232,7 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
                 if port.endswith("/tcp") and one["HostPort"].isdecimal()
             ),
             hosts=parse_hosts(host_config.get("ExtraHosts") or ()),
+            tmpfs=tuple(tmpfs),
         ),
         labels=labels,
     )

@@ -153,17 +153,21 @@ def _refusal(host: str, project: Project, services: Sequence[str], data_dirs: Se
         f"The Compose project {project.name} runs several members on this host: {', '.join(services)}. "
         "Requorum supports one member per host."
     )
-    remedy = [
-        "If the cluster has lost quorum, stop all its members and copy their data. Run this as root on the host:",
+    commands = [
+        "  mkdir -m 700 etcd-copies",  # It fails if there are earlier copies, which must not be mixed with these.
         f"  docker compose {project.options()} stop {shlex.join(services)}",
-        "  mkdir -m 700 etcd-copies",
     ]
     for service, data_dir in zip(services, data_dirs, strict=True):
         copy = shlex.quote(f"etcd-copies/{service}")
         if data_dir:
-            remedy.append(f"  cp -aT {shlex.quote(data_dir)} {copy}")
+            commands.append(f"  cp -aT {shlex.quote(data_dir)} {copy}")
         else:
-            remedy.append(f"  docker compose {project.options()} cp {shlex.quote(service)}:DATA_DIR {copy}")
+            commands.append(f"  docker compose {project.options()} cp {shlex.quote(service)}:DATA_DIR {copy}")
+    remedy = [
+        "If the cluster has lost quorum, stop all its members and copy their data. "
+        "Leave out the copy of a member whose data is gone, and run these lines together, as root on the host:",
+        " &&\n".join(commands),
+    ]
     if not all(data_dirs):
         remedy.append(
             "DATA_DIR is etcd's data directory in that container. Do not remove the container before the copy."

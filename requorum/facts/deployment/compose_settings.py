@@ -28,6 +28,7 @@ from requorum.etcd.config.model import (
 from requorum.facts.containers.docker import ENGINE, Signs, is_member_command
 from requorum.facts.deployment import config_files, container_engine
 from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.container_data import Unmounted, data_in_container
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
 from requorum.problems import Problem
 
@@ -137,7 +138,8 @@ def _refuse_portainer(host: str, project: Project, files: Files) -> None:
     )
     if not project.files:
         remedy += (
-            f"The container names no files, so re-create it from the copy:\n{_recreate(project)} --force-recreate\n"
+            "The container names no files, so it must be re-created from the copy. That destroys any data outside its "
+            f"volumes. If etcd's data directory is in a volume, run:\n{_recreate(project)} --force-recreate\n"
         )
     remedy += "Do not redeploy the stack during a recovery. Afterwards, enter any change to the copy in Portainer."
     raise DiscoveryError(Problem("config-missing", host, summary, remedy))
@@ -233,7 +235,10 @@ def _require_same_mounts(host: str, source: ComposeSource, created: Created | No
     changed = changed_mounts(source, created) if created else {}
     folders = tuple(f"{path}/" for path, target in source.volumes if target in changed)
     if any(f"{path}/".startswith(folders) for path in paths):
-        raise DiscoveryError(not_applied(host, source, changed.values(), starts=False))
+        problem = not_applied(host, source, changed.values(), starts=False)
+        # Without its files, the place of etcd's data may be unknown.
+        warning = "Before you re-create it, make sure that etcd's data is in a volume that the files still mount."
+        raise DiscoveryError(replace(problem, summary=f"{problem.summary} {warning}"))
 
 
 def _require_nsenter(host: str, project: Project, conf: EtcdConfig, files: Files) -> None:
@@ -252,8 +257,7 @@ def _recreate(project: Project) -> str:
 
 def _require_lasting_data(host: str, source: ComposeSource, conf: EtcdConfig, created: Created | None) -> None:
     """Raise DiscoveryError unless the existing container and the next one keep etcd's data in one place on the host."""
-    service, project = source.rendered, source.project
-    recreate = _recreate(project)
+    unmounted: list[Unmounted] = []
     start = source.start_of(created, conf.texts) if created else None
     mounts = existing_mounts(source, created) if created else []
     has_wal_dir = conf.get("wal-dir") or (start and start.values.get("wal-dir"))
@@ -264,31 +268,30 @@ def _require_lasting_data(host: str, source: ComposeSource, conf: EtcdConfig, cr
             inside = start.command.resolve(start.values.get(setting) or f"{start.values.get('name', 'default')}.etcd")
             now = host_path(inside, mounts)
         if not now:
-            name, place = shlex.quote(service.container), inside or "its data directory"
-            summary = f"etcd keeps its data in {place}, which is in no bind mount or local volume of its container."
-            remedy = (
-                f"Mount a directory or a named volume at {place} in {project.files[-1]}. A removed container may have "
-                "left its data in one of these volumes:\n  docker volume ls --filter dangling=true"
-            )
-            if created:
-                summary += " A recovery re-creates the container, which may destroy that data."
-                remedy = (
-                    "Do not remove the container. Unless the data is in a tmpfs, stop etcd and copy the data to a new "
-                    f"directory, on one host at a time:\n  docker stop {name}\n"
-                    f"  docker cp -a {name}:{shlex.quote(inside)} DIRECTORY\n"
-                    f"Mount that directory at {place} in {project.files[-1]}, then re-create the container:\n{recreate}"
-                )
-            raise DiscoveryError(Problem("data-in-container", host, summary, remedy))
-        if now != later:
-            summary = (
-                f"The container {service.container} keeps etcd's data in {now}, but one that is created from "
-                f"{', '.join(project.files)} would use {later or 'no volume'}."
-            )
-            remedy = (
-                "If the container is right, correct the files. Write out a path that depends on `~` or on a variable of "
-                f"your shell.\nIf the files are right, re-create the container:\n{recreate}"
-            )
-            raise DiscoveryError(Problem("settings-not-applied", host, summary, remedy))
+            is_within_data = any(inside.startswith(f"{directory.path}/") for directory in unmounted)
+            if not is_within_data:
+                unmounted.append(Unmounted(setting, inside, conf.file_for_etcd(setting) or inside))
+        elif now != later:
+            raise DiscoveryError(_data_would_move(host, source, now, later))
+    if unmounted:
+        raise DiscoveryError(data_in_container(host, source, created, unmounted))
+
+
+def _data_would_move(host: str, source: ComposeSource, now: str, later: str) -> Problem:
+    summary = (
+        f"The container {source.rendered.container} keeps etcd's data in {now}, but one that is created from "
+        f"{', '.join(source.project.files)} would use {later or 'no volume'}."
+    )
+    remedy = (
+        f"To keep that data, correct the files so that they mount {now}. Write out a path that depends on `~` or on a "
+        "variable of your shell."
+    )
+    if later:
+        remedy += (
+            f"\nRe-creating the container moves no data. Do that only if {later} already has the data that you want, "
+            "because etcd would otherwise start with an empty store."
+        )
+    return Problem("settings-not-applied", host, summary, remedy)
 
 
 def like_peers(peers: Sequence[Project], read: Callable[[str], str | None]) -> Project | None:

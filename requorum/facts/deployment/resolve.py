@@ -355,7 +355,8 @@ def _require_data_on_host(host: str, unit: str, conf: EtcdConfig) -> None:
     summary = f"{unit} keeps etcd's data in {inside}, which is in no bind mount or named volume of its container."
     remedy = (
         "Do not stop the unit, because that may remove the container and its data. Copy the directory to the host with "
-        f"`docker cp` or `podman cp` while the container is paused, and mount the copy at {inside}."
+        f"`docker cp` or `podman cp` while the container is paused, and mount the copy at {inside}. "
+        "The copy must have `member` at its top, and belong to etcd's user. Writes after the copy are not in it."
     )
     raise DiscoveryError(Problem("data-in-container", host, summary, remedy))
 

@@ -7,6 +7,7 @@ import shlex
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 
+from requorum.bundle import shell_script
 from requorum.facts.deployment.image_files import IMAGE_FILES
 from requorum.facts.deployment.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.facts.machine import requirements
@@ -116,6 +117,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + IS_RUNNING
         + OTHER_PORTS
         + NEARBY
+        + shell_script("facts/machine/volumes.sh")
         + (
             f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
             + f"backup_stem={BACKUP_STEM} aside_prefix={ASIDE_PREFIX}\n"
@@ -226,6 +228,7 @@ led_away= near_by=
 [ -z "$data" ] || [ "${#segments[@]}" -gt 1 ] || near_by=$(near_by "$data" "$wal" "$backup")
 echo "led_away=$led_away"
 echo "near_by=$near_by"
+[[ -z $data || -z $etcd_image || ${#segments[@]} -gt 1 ]] || echo "volume_data=$(unused_volume_data "$data")"
 [ -s "$data/member/snap/db" ] && echo database=yes || echo database=
 unwritable= of_pods=
 is_run_by_kubelet && of_pods=${pod_dir%/*}
@@ -348,6 +351,8 @@ class Machine:
     """If there is no WAL: a dangling symlink on the path to it, and its target."""
     nearby_data: tuple[str, ...] = ()
     """If the WAL has at most one segment: nearby directories that contain etcd data."""
+    volume_data: tuple[str, ...] = ()
+    """Likewise for a container: the etcd data in other volumes that no running etcd uses. It may be another cluster's."""
     nearby_search_timed_out: bool = False
     """The search for `near_by` timed out, so there may be more."""
     has_database: bool = False
@@ -483,6 +488,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             uses_host_binary=values.get("etcd_from") == "host",
             dangling_link=values.get("led_away", ""),
             nearby_data=_split(values.get("near_by", ""), "//"),
+            volume_data=_split(values.get("volume_data", ""), "//"),
             nearby_search_timed_out=values.get("near_cut") == "yes",
             has_database=values.get("database") == "yes",
             mounted_within=_split(values.get("mounted_within", ""), "//"),

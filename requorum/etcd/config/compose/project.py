@@ -62,6 +62,8 @@ class Created:
     ports: tuple[Port, ...] = ()
     hosts: tuple[tuple[str, str], ...] = ()
     """The pairs of name and address that were added to its /etc/hosts."""
+    tmpfs: tuple[str, ...] = ()
+    """The container paths at which a tmpfs is mounted."""
 
     @property
     def words(self) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.diagnosis.hazards.left_behind import find_data_left_behind
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.machine.nearby_data import NearbyData
@@ -51,3 +52,11 @@ def test_a_cluster_that_was_written_to_gets_a_warning() -> None:
     diagnosis = diagnose_with(NearbyData("/old", data(0)), revision=3)
     assert (diagnosis.verdict, diagnosis.problems) == (Verdict.HEALTHY, ())
     assert any("/old (revision 50)" in line for line in diagnosis.proof)
+
+
+def test_the_operator_chooses_between_volumes() -> None:
+    copies = (NearbyData("/volumes/shop", data(0, revision=7)), NearbyData("/volumes/search", data(0)))
+    machine = replace(healthy(0).machine, volume_data=("/volumes/shop", "/volumes/search"))
+    [problem] = find_data_left_behind([replace(healthy(0), left_behind=copies, machine=machine)])
+    assert "another application's" in problem.summary
+    assert [line[:6] for line in problem.remedy.splitlines() if "cp -a" in line] == ["  # cd"] * 2

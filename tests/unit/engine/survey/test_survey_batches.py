@@ -187,6 +187,16 @@ def test_nearby_data_is_read_if_the_data_directory_is_empty(tmp_path: Path, fold
     assert not gone.shared
 
 
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_an_unused_volume_counts_only_if_its_data_lists_the_host(tmp_path: Path, is_listed: bool) -> None:
+    old = surveyed({name(0): deaf(tmp_path / "old", SAMPLE.segments("m0"))})[name(0)]
+    peer_url = old.data.members[0].peer_urls[0] if is_listed else ""
+    said = printed("emptied")
+    said["machine"]["stdout"] += f"volume_data={tmp_path}/old/member//\n"
+    facts = surveyed({name(0): Counted(said=said, data=tmp_path, peer_url=peer_url)})[name(0)]
+    assert [copy.folder for copy in facts.nearby_data] == [f"{tmp_path}/old/member"] * is_listed
+
+
 def test_older_wal_segments_are_read_only_if_the_newest_have_no_entry(tmp_path: Path) -> None:
     """Two segments are read first, then twice as many. While some are unread, the Raft snapshots are read too."""
     log, entries = read_entries(SAMPLE.segments("m0"), 0)

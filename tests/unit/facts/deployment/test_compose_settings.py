@@ -78,7 +78,7 @@ def test_data_is_found_on_the_host(volumes: object, created: Created | None, pat
 @pytest.mark.parametrize(
     ("files", "created", "code", "says"),
     [
-        (reported(volumes=[]), container(), "data-in-container", "docker cp -a kv-etcd-1:/data"),
+        (reported(volumes=[]), container(), "data-in-container", "docker cp kv-etcd-1:/data"),
         (reported(), container(), "data-in-container", "Do not remove"),
         (reported(), replace(container("/srv"), command=("etcd",)), "data-in-container", "/default.etcd"),
         (reported(volumes=volume()), None, "data-in-container", "docker volume ls"),

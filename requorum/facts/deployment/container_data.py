@@ -1,0 +1,90 @@
+"""Advice for a Compose service whose data is only in its container.
+
+Invariant: the commands overwrite nothing, and re-create the container only once the next one will find a whole copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from shlex import quote
+
+from requorum.etcd.config.compose.project import Created
+from requorum.etcd.config.compose.source import ComposeSource
+from requorum.problems import Problem
+
+
+@dataclass(frozen=True)
+class Unmounted:
+    """A directory of etcd that is not on the host."""
+
+    setting: str
+    path: str
+    """Its path in the existing container."""
+    next_path: str
+    """Its path in a container that is created from the files."""
+
+    @property
+    def placeholder(self) -> str:
+        """The word that stands for the host's directory in the commands."""
+        return "DIRECTORY" if self.setting == "data-dir" else "WAL_PATH"
+
+
+def data_in_container(
+    host: str, source: ComposeSource, created: Created | None, unmounted: Sequence[Unmounted]
+) -> Problem:
+    """Return the problem that these directories would not outlast the container `created`."""
+    places = " and ".join(directory.path or "its data directory" for directory in unmounted)
+    summary = f"etcd keeps its data in {places}, outside the bind mounts and local volumes of its container."
+    mount = f"Mount a directory or a named volume at {places} in {source.project.files[-1]}."
+    if not created:
+        remedy = (
+            f"{mount} A removed container may have left its data in one of these volumes:\n"
+            "  docker volume ls --filter dangling=true"
+        )
+    elif any(_is_in_memory(directory.path, created) for directory in unmounted):
+        summary += " The data is in a tmpfs, so it is lost when the container stops."
+        remedy = (
+            "Do not stop the container until you have a snapshot from `etcdctl snapshot save` outside it. "
+            f"{mount} Then re-create the container, and rerun. If no member has data then, add `--restore SNAPSHOT`."
+        )
+    else:
+        summary += " A recovery re-creates the container, which may destroy that data."
+        remedy = _advise_move(source, unmounted)
+    return Problem("data-in-container", host, summary, remedy)
+
+
+def _is_in_memory(path: str, created: Created) -> bool:
+    return any(PurePosixPath(path).is_relative_to(mount) for mount in ("/dev", *created.tmpfs))
+
+
+def _advise_move(source: ComposeSource, unmounted: Sequence[Unmounted]) -> str:
+    compose = f"docker compose {source.project.options()}"
+    service = quote(source.project.service)
+    container = quote(source.rendered.container)
+    mounts = []
+    checks = []
+    copies = []
+    for directory in unmounted:
+        target = PurePosixPath(directory.next_path)
+        mounts.append(f"`{directory.placeholder}:{target}`")
+        checks.append(
+            f"{compose} config {service} | grep -xA1 ' *source: {directory.placeholder}' | "
+            f"grep -qx {quote(f' *target: {target}')}"
+        )
+        # Only an archive keeps the files' owner. `mv -T` replaces an empty directory, and no other.
+        copies.append(
+            f"docker cp {container}:{quote(directory.path)}/. - | "
+            f'(to=\'{directory.placeholder}\' && mkdir -p "$to" && copy=$(mktemp -d "$to.XXXXXX") && '
+            'tar -x --numeric-owner -C "$copy" && mv -T "$copy" "$to") && [ "${PIPESTATUS[0]}" = 0 ]'
+        )
+    commands = [*checks, f"docker stop {container}", *copies, f"{compose} up -d --no-deps {service}"]
+    placeholders = " and ".join(directory.placeholder for directory in unmounted)
+    return (
+        "Do not remove the container or run `docker compose up` yet. Move the data to the host, on one host at a time.\n"
+        f"For {placeholders}, choose the absolute path of a new or empty directory, without a final slash. "
+        f"Add {' and '.join(mounts)} to the service's volumes in {source.project.files[-1]}, and change nothing else.\n"
+        "Then run these lines together in Bash, as root. They do nothing if that mount is missing. "
+        f"If the copy fails, `docker start {container}` starts etcd as it was.\n  " + " &&\n  ".join(commands)
+    )

@@ -1,0 +1,36 @@
+# shellcheck shell=bash
+# Find etcd data in the other volumes of Docker or Podman. The engine is not asked, because that could start it.
+
+# Succeed if a running etcd has the file $1 open.
+is_open_in_etcd() {
+    local process name descriptor
+    for process in /proc/[0-9]*; do
+        { read -r name < "$process/comm"; } 2> /dev/null || continue
+        [[ $name == etcd* ]] || continue
+        for descriptor in "$process"/fd/*; do
+            [[ ! $descriptor -ef $1 ]] || return 0
+        done
+    done
+    return 1
+}
+
+# Print the `member` directories that no etcd uses, each followed by //. $1 is the member's own data directory.
+unused_volume_data() {
+    local data=$1 member inside=
+    local roots=(/var/lib/docker/volumes /var/lib/containers/storage/volumes)
+    if [[ $data/ == */volumes/*/_data/* ]]; then
+        roots=("${data%/*/_data*}")
+        inside=${data##*/_data}
+    fi
+    # A volume may be a network mount that hangs, or have very many files. So the likely places come first.
+    # shellcheck disable=SC2016
+    timeout -k 1 2 bash -c 'for root; do
+        printf "%s\n" "$root"/*/_data{"$0",}/member/snap/db
+        printf "%s\n" "$root"/*/_data/*/member/snap/db
+    done' "$inside" "${roots[@]}" | sort -u | while IFS= read -r database; do
+        member=${database%/snap/db}
+        if [[ -s $database && ! $member -ef $data/member ]] && ! is_open_in_etcd "$database"; then
+            printf '%s//' "$member"
+        fi
+    done
+}
