@@ -1,0 +1,86 @@
+"""Today's code finishes or rolls back what a release began on a StatefulSet, and runs that release's steps."""
+
+from __future__ import annotations
+
+import copy
+import json
+from pathlib import Path
+
+import pytest
+
+from lab.statefulset import faults
+from requorum.audit.integrity.verify import Status
+from tests.rehearsal.released_runs import Release, assert_fully_readable, sampled
+from tests.rehearsal.statefulset.test_interruptions import lose_quorum, remove_one
+from tests.rehearsal.statefulset.user import PROJECT, User, begins
+from tests.releases import SIXTH
+
+pytestmark = pytest.mark.rehearsal
+
+
+@pytest.fixture
+def release(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    return Release(commit, tmp_path_factory.mktemp("released"))
+
+
+@pytest.fixture
+def user(deploy, release: Release, tmp_path: Path) -> User:
+    """A user who runs the release, which has also written the inventory."""
+    return User(deploy(), tmp_path, checkout=release.checkout)
+
+
+def upgraded(user: User) -> User:
+    """Return the same user with today's code."""
+    later = copy.copy(user)
+    later.checkout = PROJECT
+    return later
+
+
+def has_installed_survivor(record: dict) -> bool:
+    return record["kind"] == "change-ended" and record["step"].startswith("test_install") and record["host"] == "etcd-0"
+
+
+def assert_resumed(user: User, release: Release) -> None:
+    killed = user.journals()[-1].parent
+    upgraded(user).run("recover")
+    user.assert_recovered()
+    summary = json.loads(user.journals()[-1].with_name("summary.json").read_text(encoding="utf-8"))
+    assert summary["recovery"] == killed.name
+    assert_fully_readable(killed, release, Status.UNSEALED)
+
+
+@sampled(SIXTH, since=SIXTH)
+def test_a_rebuild_that_the_release_began_is_aborted_or_resumed(user: User, release: Release) -> None:
+    etcd = user.etcd
+    lose_quorum(etcd)
+    [wal] = etcd.volume(0).glob("wal/*.wal")
+    inode = wal.stat().st_ino
+    user.kill(user.recover_until(has_installed_survivor))
+    assert wal.stat().st_ino != inode
+    assert "ABORTED" in upgraded(user).run("abort")
+    user.assert_nothing_left()
+    assert wal.stat().st_ino == inode
+    for member in etcd.members:
+        assert list(etcd.volume(member).glob("requorum-*")) == []
+
+    etcd.wait_down(1, 2)
+    user.kill(user.recover_until(has_installed_survivor))
+    assert_resumed(user, release)
+
+
+@sampled(since=SIXTH)
+def test_a_repair_that_the_release_began_is_resumed(user: User, release: Release) -> None:
+    remove_one(user.etcd)
+    user.kill(user.recover_until(begins("test_join")))
+    assert_resumed(user, release)
+
+
+@sampled(since=SIXTH)
+def test_the_released_steps_restore_a_released_backup_with_todays_library(user: User, release: Release) -> None:
+    user.run("backup", "--to=backups")
+    [manifest] = user.directory.glob("backups/*/manifest.json")
+    release.use_todays_library()
+    faults.empty_volume(user.etcd, 0, 1, 2)
+    user.pytest("runbook", f"--confirm={user.name}", f"--restore={manifest.parent}", "--accept-loss")
+    user.assert_recovered()
+    user.pytest("checks")
