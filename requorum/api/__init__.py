@@ -68,6 +68,7 @@ from requorum.engine.backups.fetch import (
 )
 from requorum.engine.backups.member_copies import check_copy_complete, verified_revision
 from requorum.engine.comparisons.survivor import compare_with_backup, not_compared_note
+from requorum.engine.discarded.rules import find_discarding_hosts
 from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice, discard_advice
@@ -148,6 +149,7 @@ from requorum.runtimes.static_pod import probe as liveness_probe
 from requorum.runtimes.static_pod.probe import probe_needs_all_members
 
 _SUBJECTS = {
+    "list_discarded_keys": "requorum.engine.discarded.hosts",
     "AnsibleGroup": "requorum.platforms.ansible.fixture",
     "FlannelHosts": "requorum.platforms.flannel.fixture",
     "ControlPlane": "requorum.platforms.kubernetes.fixture",
@@ -161,6 +163,7 @@ _SUBJECTS = {
 """The names that few runs need, with their modules. The runbook writes `api.Masters`, so each is imported on use."""
 
 if TYPE_CHECKING:
+    from requorum.engine.discarded.hosts import list_discarded_keys
     from requorum.platforms.ansible.fixture import AnsibleGroup
     from requorum.platforms.flannel.fixture import FlannelHosts
     from requorum.platforms.kubernetes.fixture import ControlPlane

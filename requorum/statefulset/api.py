@@ -11,6 +11,7 @@ from requorum.plugin.steps.waiting import wait_for, wait_until
 from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.backup.verification import read_saved_snapshot
 from requorum.statefulset.changes.files import CHECKSUMS
+from requorum.statefulset.discarded import list_discarded_keys
 from requorum.statefulset.fixture import PodHost, StatefulSet
 from requorum.statefulset.restoring import StoppedVolumes, compare_with_snapshot, read_restored
 from requorum.statefulset.run import On
@@ -27,6 +28,7 @@ __all__ = [
     "action",
     "compare_with_snapshot",
     "inspect_newest_backup",
+    "list_discarded_keys",
     "note",
     "note_each",
     "postcondition",

@@ -52,6 +52,7 @@ class On(str, Enum):
     RESTORED_START_ONCE = "restored start"
     RESTORED = "restored"
     AGREEMENT_ONCE = "agreement"
+    DISCARD_ONCE = "discard"
     ROLLBACK_ONCE = "rollback"
     ROLLED_BACK = "rolled back"
 
@@ -134,6 +135,17 @@ class StatefulSetRun(BaseRun):
         return narrows_range and self.survey.workload.deletes_claims_when_scaled
 
     @property
+    def discarding_pods(self) -> list[str]:
+        """The pods whose old data may have keys that the cluster lacks, also if an earlier run has moved it aside."""
+        replacements = (*self.survey.replacements, *self.work.replacements)
+        pods = {replacement.pod for replacement in replacements if replacement.discards_writes}
+        if rebuild := self.work.rebuild:
+            pods.update(rebuild.discarded)
+            if rebuild.request and self.inventory.decisions.accept_loss:
+                pods.update(rebuild.sources)
+        return sorted(pods)
+
+    @property
     def snapshot_path(self) -> Path:
         return self.backup_folder / "snapshot.db"
 
@@ -166,6 +178,7 @@ class StatefulSetRun(BaseRun):
         roles[On.REMOVAL_ONCE] = bool(work.replacements or work.removals or (work.moves_fence and not work.stops_all))
         roles[On.RETENTION_ONCE] = self.must_retain_claims
         roles[On.AGREEMENT_ONCE] = work.repairs or not work.stops_all
+        roles[On.DISCARD_ONCE] = bool(self.discarding_pods)
         roles[On.QUOTA_ONCE] = work.frees_space
         roles[On.ALARM_ONCE] = work.frees_space or work.disarms_corrupt
         if work.repairs and not work.forecast:

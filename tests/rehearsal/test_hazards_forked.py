@@ -34,7 +34,7 @@ def _forced_by_hand(lab: Lab) -> list[Write]:
 
 
 def _assert_split_refused(lab: Lab) -> Done:
-    done = refused(lab, "unproven", ["[split-history]", "2 separate histories", "differs in apart/0", "--accept-loss"])
+    done = refused(lab, "unproven", ["[split-history]", "2 separate histories", "has: apart/0", "--accept-loss"])
     assert "systemctl start" not in done.flat
     return done
 

@@ -341,7 +341,7 @@ def _second_cluster(lab: Lab) -> None:
 @full
 def test_two_clusters_need_a_decision_whether_they_serve_or_not(lab3: Lab) -> None:
     writes = with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
-    says = ["[other-cluster-bootstrapped]", "differs in only.", "The data on etcd-2.example.com has", "--accept-loss"]
+    says = ["[other-cluster-bootstrapped]", "has: only.", "The data on etcd-2.example.com has", "--accept-loss"]
     refused(lab3, "unproven", says)
     stop(lab3, ["etcd-2"])
     refused(lab3, "unproven", says)

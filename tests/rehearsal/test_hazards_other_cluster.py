@@ -32,7 +32,7 @@ pytestmark = pytest.mark.full
 REFUSAL = ["[other-cluster-bootstrapped]", "--survivor etcd-0.example.com --accept-loss"]
 BOOTSTRAPPED_ALONE = "etcd-2.example.com started without data and has bootstrapped another cluster"
 NEW_KEYS = [b"/new/a", b"/new/b"]
-DIFFERENCE = "differs in /new/a, /new/b"
+DIFFERENCE = "has: /new/a, /new/b"
 NEW_VALUE = "only-in-the-other-cluster"
 
 

@@ -113,8 +113,8 @@ def test_every_member_was_forced_and_one_takes_a_late_write(lab3: Lab, tmp_path:
     point = "test_fence_emptied[etcd-2.example.com] change 1"
     stopped = run_with_pause(lab3, point, write_late, tmp_path / "meet", inventory=inventory)
     assert stopped.exit != 0
-    assert "differs in /late" in stopped.flat, stopped.output
-    says = ["differs in /late", "--accept-loss"]
+    assert "has: /late" in stopped.flat, stopped.output
+    says = ["has: /late", "--accept-loss"]
     assert_outcome(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="unproven", says=says)
     done = run(lab3, "--accept-loss", inventory=inventory)
     _assert_rebuilt(lab3, done, "unfinished", writes)

@@ -15,7 +15,15 @@ from requorum.audit.integrity import seal as seals
 from requorum.audit.integrity.seal import ALLURE, DIRECTORY, JOURNAL, REPORT, SIGNATURE, SUMMARY, Seal
 from requorum.audit.integrity.sign import SigningError, allowed_principal, signed_by
 from requorum.audit.journal.file import SEAL, START, Journal, VerificationError
-from requorum.audit.journal.records import ATTACHMENTS, INVENTORY_COPY, Attached, BackupVerified, Ended, Run
+from requorum.audit.journal.records import (
+    ATTACHMENTS,
+    INVENTORY_COPY,
+    Attached,
+    BackupVerified,
+    Ended,
+    KeysDiscarded,
+    Run,
+)
 from requorum.audit.times import parse_time
 from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 
@@ -171,6 +179,8 @@ def _read_journal(path: Path) -> JournalFacts:
                     facts.ended = record
                 case BackupVerified() if record.copy:
                     facts.files[record.copy] = record.sha256
+                case KeysDiscarded() if record.file:
+                    facts.files[record.file] = record.sha256
                 case Attached():
                     facts.files[f"{ATTACHMENTS}/{record.file}"] = record.sha256
     except VerificationError as error:

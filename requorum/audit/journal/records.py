@@ -38,6 +38,9 @@ INVENTORY_COPY, CONFIRMATION = "inventory.yaml", "confirmation.txt"
 ATTACHMENTS = "attachments"
 """The directory for attachments in a run's directory."""
 
+DISCARDED = "discarded"
+"""The directory for the lists of discarded keys in a run's directory."""
+
 ABORT_TOO_LATE = "abort-too-late"
 """The problem code of an abort after the point of no return. The report then suggests finishing the recovery."""
 
@@ -458,6 +461,33 @@ class BackupVerified:
 
 
 @dataclass(frozen=True)
+class KeysDiscarded:
+    """How the data that a run has discarded differs from the data that it has kept. It has no values."""
+
+    kind: ClassVar[str] = "discarded-keys"
+    hosts: tuple[str, ...]
+    file: str = ""
+    """The complete list, relative to the run directory; empty if the keys could not be compared."""
+    sha256: str = ""
+    names_sha256: str = ""
+    """The hash of the list without its comments."""
+    command: str = ""
+    """Reads the discarded data from its backup; empty if no key is listed."""
+    key_count: int = 0
+    revision: int = 0
+    kept_key_count: int = 0
+    kept_revision: int = 0
+    only_count: int = 0
+    only: tuple[str, ...] = ()
+    """The first of the keys that the kept data lacks."""
+    changed_count: int = 0
+    changed: tuple[str, ...] = ()
+    """The first of the keys that have another value."""
+    doubt: str = ""
+    """Why the list is missing or may be incomplete."""
+
+
+@dataclass(frozen=True)
 class Ended:
     """The last record."""
 
@@ -510,6 +540,7 @@ Record = (
     | Attached
     | FetchPending
     | BackupVerified
+    | KeysDiscarded
     | Ended
 )
 

@@ -13,6 +13,7 @@ from requorum.audit.journal import records
 from requorum.audit.journal.changes import ChangeLog, CommandReport
 from requorum.audit.journal.file import START, Entry
 from requorum.audit.plan_comparison import compare
+from requorum.audit.report.discarded import merge_alike
 from requorum.audit.report.model import (
     AttachmentReport,
     Chain,
@@ -153,6 +154,8 @@ class _Builder:
                 step.outcome, step.reason = record.outcome, record.reason
             case records.BackupVerified():
                 _add_backup(report.backups, record)
+            case records.KeysDiscarded():
+                report.discarded = merge_alike([*report.discarded, record])
             case records.Ended():
                 report.ended = record
             case records.CommandRan() if record.step not in self._steps:  # the run ended before its steps were planned

@@ -14,6 +14,7 @@ from requorum.audit.journal.records import (
     Confirmed,
     Ended,
     HostSurveyed,
+    KeysDiscarded,
     NoteTopic,
     Phase,
     RepairFound,
@@ -215,6 +216,7 @@ class Report:
     """The events outside of the steps."""
     steps: list[StepReport] = field(default_factory=list)
     backups: list[BackupVerified] = field(default_factory=list)
+    discarded: list[KeysDiscarded] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
     ended: Ended | None = None
     earlier: tuple[RunOutline, ...] = ()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
+from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.facts.host import HostFacts
 
 HISTORIES, REPLACE, FREE_SPACE = "histories", "replace", "nospace"
@@ -17,7 +18,8 @@ class Shortfall:
 
     count: int = 0
     """The number of keys that are in a state there which the kept data is not known to have had."""
-    keys: tuple[str, ...] = ()
+    keys: KeyLoss = field(default_factory=KeyLoss)
+    """Those keys by kind, for display."""
     doubt: str = ""
     """Why the comparison is incomplete, in a full sentence."""
     has_common_key: bool = False

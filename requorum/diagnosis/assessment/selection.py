@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.choices import describe_choice
 from requorum.diagnosis.assessment.histories import (
     History,
     find_contenders,
@@ -40,6 +41,8 @@ class Selection:
     settled: tuple[HostFacts, ...] = ()
     """The hosts that an earlier step has compared for the last time. They are discarded too."""
     problems: tuple[Problem, ...] = ()
+    alternatives: tuple[Selection, ...] = ()
+    """The other choices. They are compared only while the operator has yet to decide."""
 
     @property
     def discarded(self) -> list[HostFacts]:
@@ -73,24 +76,43 @@ class Selection:
         return [facts.name for facts in running if not facts.api.is_healthy or facts in self.entangled]
 
     def describe(self) -> tuple[str, ...]:
-        """Return the table of the histories, what sets them apart, and the first keys that differ. It shows no values."""
+        """Return the table of the histories, what sets them apart, and what each choice loses. It shows no values."""
         if self.kept is None or not self.others:
             return ()
-        everything = ((self.kept, None), *self.others)
-        rows, notes = [("", "host", "origin", "serving", "revision", "keys that differ")], []
-        for number, (history, lacks) in enumerate(everything, 1):
-            differing = "-" if lacks is None else "unknown" if lacks.doubt and not lacks.count else str(lacks.count)
-            origin, serving = _origin(history, [one for one, _ in everything]), "yes" if history.is_serving else "no"
-            rows.append((str(number), history.names[0], origin, serving, str(revision_of(history.best)), differing))
+        histories = [self.kept, *(history for history, _ in self.others)]
+        rows = [("", "host", "origin", "serving", "revision", "keys")]
+        notes = []
+        for number, history in enumerate(histories, 1):
+            origin = _origin(history, histories)
+            serving = "yes" if history.is_serving else "no"
+            revision = str(revision_of(history.best))
+            rows.append((str(number), history.names[0], origin, serving, revision, self._count_keys(history)))
             rows += [("", name, "", "", "", "") for name in history.names[1:]]
-            notes += [history.evidence, *(f"History {number}{text}" for text in _differences(history, lacks))]
+            notes.append(history.evidence)
+            if history is not self.kept:
+                notes += (f"History {number}{text}" for text in _describe_kubernetes(history))
+        choices = []
+        for kept, other, lacks in self._comparisons():
+            choices.append(describe_choice(kept.best.name, other.best.name, replace(lacks.keys, doubt=lacks.doubt)))
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
-        heading = (
-            f"The hosts have {len(everything)} separate histories. Each is compared with the first, whose own later "
-            "writes are not counted."
-        )
-        return (lines(heading, *table, *dict.fromkeys(notes)),)
+        heading = f"The hosts have {len(histories)} separate histories. A higher revision does not mean newer data."
+        return lines(heading, *table, *dict.fromkeys(notes)), *choices
+
+    def _comparisons(self) -> Iterator[tuple[History, History, Shortfall]]:
+        """Yield each history that could be kept, with another one and what it lacks of that."""
+        for choice in (self, *self.alternatives):
+            for other, lacks in choice.others:
+                if choice.kept:
+                    yield choice.kept, other, lacks
+
+    def _count_keys(self, history: History) -> str:
+        """Return the number of a history's keys, or a dash if no comparison has read them."""
+        for kept, other, lacks in self._comparisons():
+            for side, count in ((kept, lacks.keys.kept_count), (other, lacks.keys.discarded_count)):
+                if side.best is history.best and count is not None:
+                    return f"{count:,}"
+        return "-"
 
     def describe_loss(self, inventory: Inventory) -> str:
         """Return what is lost with the other histories. It has no counts, since they change while clients write."""
@@ -147,7 +169,10 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Me
     flags = Decisions(survivor=name, accept_loss=bool(found.losing), replace=unrelated)
     why = "No history is known to contain the others." if keeping(best).losing else "It has every write of the others."
     advice = f"The recommended survivor is {name if best is kept else (best.voter or best.best).name}. {why}"
-    return replace(found, problems=(ask_for_choice(found, flags, "" if earlier else advice),))
+    alternatives = tuple(keeping(other) for other in histories if other is not kept and not is_damaged(other.best))
+    return replace(
+        found, alternatives=alternatives, problems=(ask_for_choice(found, flags, "" if earlier else advice),)
+    )
 
 
 def compare_histories(kept: History, histories: Sequence[History], compare: Compare | None) -> Selection:
@@ -272,16 +297,9 @@ def _origin(history: History, histories: Sequence[History]) -> str:
     return next((name for name, applies in origins.items() if applies), "-")
 
 
-def _differences(history: History, lacks: Shortfall | None) -> Iterator[str]:
+def _describe_kubernetes(history: History) -> Iterator[str]:
     data = history.best.on_disk
-    if lacks is None:
-        return
     if data is not None and data.is_bare_control_plane:
         yield " contains only what Kubernetes creates by itself."
     elif data is not None and data.is_kubernetes and data.user_keys:
         yield f": A user may have written to it: {', '.join(data.user_keys)}."
-    if lacks.count:
-        more = f" and {lacks.count - len(lacks.keys)} more" if lacks.count > len(lacks.keys) else ""
-        yield f" differs in {', '.join(lacks.keys)}{more}."
-    if lacks.doubt:
-        yield f": {lacks.doubt}"

@@ -6,7 +6,6 @@ A member with quorum is asked. For any other, the database is fetched and the re
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Mapping
 from contextlib import suppress
 
@@ -18,14 +17,13 @@ from requorum.engine.survey.member_data import stored_digests
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
+from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from requorum.facts.state.database import read_database
 from requorum.remote import Remote, UnexpectedOutputError
 
-_KEYS_SHOWN = 5
-_NAME_BYTES = 120
 _ATTEMPTS = 5
 
 
@@ -72,18 +70,21 @@ class HistoryComparison:
                 doubt = f"{survivor.name} has compacted revision {theirs.revision}, so its later writes count too."
         if not has_common_key:  # It has not deleted the survivor's keys, but has never had them.
             differing = differing & theirs.values.keys() or differing
-        # Keys that only the other history has come first. Any other difference may be a write of the survivor.
-        first = heapq.nsmallest(
-            _KEYS_SHOWN, differing, key=lambda key: (key not in theirs.values, key in now.values, key)
-        )
-        names = tuple(repr(key[:_NAME_BYTES])[2:-1] for key in first)
-        return Shortfall(len(differing), names, doubt or self._other_data(survivor, other), has_common_key)
+        keys = KeyLoss(kept_count=len(now.values), discarded_count=len(theirs.values))
+        for key in differing:
+            if key not in now.values:
+                keys.only_discarded.add(key)
+            elif key in theirs.values:
+                keys.changed.add(key)
+            else:
+                keys.only_kept.add(key)
+        return Shortfall(len(differing), keys, doubt or self._other_data(survivor, other), has_common_key)
 
     def _other_data(self, survivor: HostFacts, other: HostFacts) -> str:
         """Return why data other than v3 keys may be lost; empty if none can be."""
         if other.enables_v2 and has_v2_data(self._remotes[other.name], other):
-            return "It has v2 keys, which were not compared."
-        return "" if self._users(survivor) == self._users(other) else "Its users or roles differ."
+            return f"{other.name} has v2 keys, which were not compared."
+        return "" if self._users(survivor) == self._users(other) else "Their users or roles differ."
 
     def _users(self, facts: HostFacts) -> object:
         remote = self._remotes[facts.name]

@@ -42,11 +42,12 @@ _END: _Record = (b"\xff", b"", _NOWHERE)
 class Side:
     """One of the two sources. `key_count` and `wal` are complete once `compare` has ended."""
 
-    def __init__(self, source: Source, prefix: bytes) -> None:
+    def __init__(self, source: Source, prefix: bytes, at: int = 0) -> None:
+        """Writes that are not known to be committed are included up to the revision `at`."""
         self.source = source
         self.prefix = prefix
         self.keys = KeyRange.of_prefix(prefix)
-        self.wal = WalChanges(source, self.keys)
+        self.wal = WalChanges(source, self.keys, at)
         self.key_count = 0
         self._meta = newest_meta(source.image[:HEAD]) if source.image else None
         self._pages = array("Q")

@@ -6,15 +6,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.decisions import Decisions
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import RemoteError
 from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.request import Request
+from requorum.salvage.reading.sides import explain_failure, measure_loss
 from requorum.statefulset.access.pods import NotMountedError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
@@ -40,6 +43,8 @@ class VolumeInspector:
             self._source = SnapshotSource(request.restore, cluster, {}, identities=list(map(Path, request.identities)))
         self._listings: dict[str, Listing] = {}
         self._served: dict[str, Volume] = {}
+        self._snapshots: dict[str, Path] = {}
+        self._losses: dict[tuple[str, str], KeyLoss] = {}
         self._forecasts: dict[object, Forecast] = {}
         self._claims: dict[str, list[str]] = {}
         self.read: dict[str, Volume] = {}
@@ -53,6 +58,7 @@ class VolumeInspector:
             if self._claims.get(name) != claims:
                 self.read.pop(name, None)
                 self._listings.pop(name, None)
+                self._losses.clear()
             self._claims[name] = claims
 
     def close(self) -> None:
@@ -88,6 +94,7 @@ class VolumeInspector:
         if replica.name not in self._served:
             label = f"served-by-{replica.name}"
             snapshot = self._session.fetch_snapshot(self.survey.workload, replica.name, self._copies.directory / label)
+            self._snapshots[replica.name] = Path(snapshot.local_path)
             self._served[replica.name] = self._copies.inspect_snapshot(label, snapshot)
         return self._served[replica.name]
 
@@ -97,6 +104,14 @@ class VolumeInspector:
     def shares_served_history(self, name: str, serving: Replica) -> bool | None:
         self.served(serving)
         return self._copies.shares_history(name, f"served-by-{serving.name}")
+
+    def compare_keys(self, kept: str, other: str) -> KeyLoss:
+        if (kept, other) not in self._losses:
+            try:
+                self._losses[kept, other] = measure_loss(self._copy_of(kept), self._copy_of(other))
+            except (RemoteError, SnapshotError) as error:
+                self._losses[kept, other] = KeyLoss(doubt=explain_failure(error))
+        return self._losses[kept, other]
 
     def identify_request(self) -> str:
         checksum = self.given.sha256 if self.given else ""
@@ -115,6 +130,13 @@ class VolumeInspector:
             with refusing():
                 self._forecasts[key] = ingredients.forecast(is_serving=is_serving)
         return self._forecasts[key]
+
+    def _copy_of(self, name: str) -> Path:
+        replica = self.survey.replicas[name]
+        if not replica.is_serving:
+            return self._copies.directory / name
+        self.served(replica)
+        return self._snapshots[name]
 
     def _reader(self, name: str) -> PodShell:
         return self._session.temporary.reader(self.survey.workload, self.survey.replicas[name])

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import combinations
 
 from requorum import invocation
 from requorum.audit.text import plural
 from requorum.decisions import Decisions
+from requorum.diagnosis.assessment.choices import describe_choice
 from requorum.diagnosis.preflight.capacity import NOSPACE
 from requorum.diagnosis.wording import command, lines, rerun_with
+from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.facts.state.api import Member
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
@@ -103,16 +106,41 @@ def check_strangers(survey: Survey, members: Iterable[Member], decisions: Decisi
             yield problem.offering(decision, f"Only if that member runs nowhere, {rerun_with(decision)}.")
 
 
-def ask_for_survivor(finding: str, revisions: Mapping[str, int], key_counts: Mapping[str, int]) -> Problem:
+@dataclass(frozen=True)
+class Choice:
+    """What keeping one pod's data loses of another's."""
+
+    kept: str
+    other: str
+    loss: KeyLoss
+
+
+def compare_choices(pods: Iterable[str], inspector: Inspector) -> list[Choice]:
+    """Compare each of these pods with the others. Give one pod of each history."""
+    choices = []
+    for first, second in combinations(pods, 2):
+        loss = inspector.compare_keys(first, second)
+        choices += [Choice(first, second, loss), Choice(second, first, loss.reverse())]
+    return sorted(choices, key=lambda choice: (choice.kept, choice.other))
+
+
+def ask_for_survivor(
+    finding: str, revisions: Mapping[str, int], key_counts: Mapping[str, int], choices: Sequence[Choice] = ()
+) -> Problem:
     """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster.
 
     A pod is recommended only if no other has any write. A revision of 0 is unknown.
     """
+    key_counts = dict(key_counts)
+    for choice in choices:
+        if choice.loss.kept_count is not None:  # This count includes the writes in the WAL.
+            key_counts[choice.kept] = choice.loss.kept_count
     ordered = sorted(revisions, key=lambda name: (not revisions[name], key_counts.get(name, 0), revisions[name]))
     listed = []
     for name in sorted(revisions):
         keys = f", {plural(key_counts[name], 'key')}" if revisions[name] and name in key_counts else ""
         listed.append(command(f"{name}: revision {revisions[name] or 'unknown'}{keys}"))
+    listed += (describe_choice(choice.kept, choice.other, choice.loss) for choice in choices)
     summary = lines(finding, *listed)
     remedy = (
         "Choose the pod whose data is kept. Any other history is moved aside, and clients no longer see its writes."
@@ -127,13 +155,13 @@ def ask_for_survivor(finding: str, revisions: Mapping[str, int], key_counts: Map
     return problem
 
 
-def ask_among_volumes(finding: str, volumes: Mapping[str, Volume]) -> Problem:
+def ask_among_volumes(finding: str, volumes: Mapping[str, Volume], choices: Sequence[Choice] = ()) -> Problem:
     revisions = {name: volume.highest_revision for name, volume in volumes.items()}
     key_counts = {name: volume.key_count for name, volume in volumes.items() if volume.key_count is not None}
-    return ask_for_survivor(finding, revisions, key_counts)
+    return ask_for_survivor(finding, revisions, key_counts, choices)
 
 
-def check_served_data(survey: Survey) -> list[Problem]:
+def check_served_data(survey: Survey, choices: Sequence[Choice] = ()) -> list[Problem]:
     if len(survey.histories) < 2:
         return []
     sides = " against ".join(", ".join(names_of(history)) for history in survey.histories)
@@ -143,6 +171,6 @@ def check_served_data(survey: Survey) -> list[Problem]:
     key_counts = {replica.name: replica.key_count for replica in survey.serving if replica.key_count is not None}
     return [
         ask_for_survivor(
-            f"The pods serve different data, whether or not they are Ready: {sides}.", revisions, key_counts
+            f"The pods serve different data, whether or not they are Ready: {sides}.", revisions, key_counts, choices
         )
     ]

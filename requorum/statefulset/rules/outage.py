@@ -28,6 +28,7 @@ from requorum.statefulset.rules.members import (
     Examined,
     ask_among_volumes,
     check_strangers,
+    compare_choices,
     examine_members,
 )
 from requorum.statefulset.rules.repair import check_quota, complete_repair
@@ -131,9 +132,19 @@ def _find_discarded(
     if decisions.survivor in written:
         return (*given_up, *(pod for pod in written if {decisions.survivor, pod} in conflicts))
     if conflicts or len(survey.histories) > 1:
-        choices = {pod: volumes[pod] for pod in written}
-        raise RefusalError([ask_among_volumes("The volumes have different histories.", choices)])
+        candidates = {pod: volumes[pod] for pod in written}
+        choices = compare_choices(_find_newest_of_each_history(candidates, conflicts), inspector)
+        raise RefusalError([ask_among_volumes("The volumes have different histories.", candidates, choices)])
     return given_up
+
+
+def _find_newest_of_each_history(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]]) -> list[str]:
+    disputed = [pod for pod in volumes if any(pod in conflict for conflict in conflicts)]
+    newest: list[str] = []
+    for pod in sorted(disputed, key=lambda pod: (bool(volumes[pod].damage), -volumes[pod].highest_revision)):
+        if all({pod, other} in conflicts for other in newest):
+            newest.append(pod)
+    return newest
 
 
 def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector) -> bool:

@@ -25,6 +25,7 @@ from requorum.statefulset.rules.members import (
     ask_among_volumes,
     check_served_data,
     check_strangers,
+    compare_choices,
     examine_members,
     find_strangers,
 )
@@ -37,7 +38,7 @@ _REQUESTED = "You have asked for that."
 
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
     """Return the work, or None if it takes a rebuild. Raises RefusalError."""
-    history = _choose_history(survey, decisions)
+    history = _choose_history(survey, decisions, inspector)
     if not history:
         return None
     cluster = history[0].members or survey.members
@@ -101,12 +102,13 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
     return complete_repair(survey, work, cluster, database_size, inspector)
 
 
-def _choose_history(survey: Survey, decisions: Decisions) -> list[Replica]:
+def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) -> list[Replica]:
     """Return the serving members whose data is kept; none if the survivor is not among them."""
     if len(survey.histories) == 1:
         return survey.serving
     if not decisions.survivor:
-        raise RefusalError(check_served_data(survey))
+        choices = compare_choices((history[0].name for history in survey.histories), inspector)
+        raise RefusalError(check_served_data(survey, choices))
     return next((history for history in survey.histories if decisions.survivor in names_of(history)), [])
 
 
@@ -140,8 +142,8 @@ def _require_survivor(
 ) -> None:
     if decisions.survivor not in names_of(kept):
         finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
-        choices = {name: volume, kept[0].name: inspector.served(kept[0])}
-        raise RefusalError([ask_among_volumes(finding, choices)])
+        volumes = {name: volume, kept[0].name: inspector.served(kept[0])}
+        raise RefusalError([ask_among_volumes(finding, volumes, compare_choices(volumes, inspector))])
 
 
 def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_size: int, inspector: Inspector) -> Work:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
@@ -119,6 +120,9 @@ class Inspector(Protocol):
 
     def shares_served_history(self, name: str, serving: Replica) -> bool | None:
         """Compare a volume with the snapshot of a serving member."""
+
+    def compare_keys(self, kept: str, other: str) -> KeyLoss:
+        """Return what keeping one pod's data loses of another's. Each must serve, or its volume must have been read."""
 
     def identify_request(self) -> str:
         """Return `Rebuild.request`. Raises RefusalError if the snapshot to restore is unusable."""

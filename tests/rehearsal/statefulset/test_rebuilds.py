@@ -90,18 +90,26 @@ def test_ordered_ready_after_all_pods_were_deleted(deploy, tmp_path):
     user.assert_recovered()
 
 
-def test_emptied_pods_have_bootstrapped_a_cluster(deploy, tmp_path):
+@pytest.mark.parametrize("survivor", ["etcd-0", "etcd-1"])
+def test_emptied_pods_have_bootstrapped_a_cluster(deploy, tmp_path, survivor):
     etcd = deploy()
     user = User(etcd, tmp_path)
     etcd.stop(0)
     faults.empty_volume(etcd, 1, 2)
     wait.until(lambda: etcd.is_serving(1) and etcd.is_serving(2), "the empty cluster serves", within=180, every=1)
     etcd.etcdctl(1, "put", "/app/other", "x")
+    new_keys = etcd.read_all(1, "/app/")
     etcd.start(0)
     wait.until(lambda: etcd.pod(0)["status"]["phase"] == "Running", "the survivor starts", within=60, every=1)
     assert "[split-history]" in user.run("recover", exit=6)
     assert "etcd-0: revision 2, 100 keys" in user.output
-    user.run("recover", "--survivor", "etcd-0")
+    assert "loses 100 keys that only etcd-0 has" in user.output
+    user.run("recover", "--survivor", survivor)
+    discarded = user.python(*user.advised("python -m requorum get")[2:], "--keys-only")
+    assert discarded.count("/app/") >= 100 if survivor == "etcd-1" else "/app/other" in discarded
+    user.python("requorum", "verify", str(user.journals()[-1].parent))
+    if survivor == "etcd-1":
+        user.keys = new_keys
     user.assert_recovered()
 
 

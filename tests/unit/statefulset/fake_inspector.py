@@ -8,6 +8,7 @@ from typing import Any
 
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
 from requorum.statefulset.facts.survey import Replica, Survey
@@ -51,6 +52,12 @@ class FakeInspector:
     def shares_served_history(self, name: str, serving: Replica) -> bool | None:
         assert serving.is_serving
         return self._compare(name, serving.name)
+
+    def compare_keys(self, kept: str, other: str) -> KeyLoss:
+        """Each pod has one key of its own, which is named after it."""
+        return KeyLoss(
+            only_discarded=KeySample(1, [f"/{other}".encode()]), only_kept=KeySample(1, [f"/{kept}".encode()])
+        )
 
     def identify_request(self) -> str:
         return self.request

@@ -10,7 +10,18 @@ from requorum.facts.machine.disk import Room
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.work import Work
-from tests.unit.statefulset.builders import EMPTY, PODS, REVISION, crashing, listing, marker, serving, survey, volume
+from tests.unit.statefulset.builders import (
+    EMPTY,
+    PODS,
+    REVISION,
+    absent,
+    crashing,
+    listing,
+    marker,
+    serving,
+    survey,
+    volume,
+)
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
 
 ONE_DOWN = survey(serving(0), serving(1), crashing(2))
@@ -96,6 +107,23 @@ def test_ready_pods_with_different_data_need_a_survivor():
     assert "etcd-2: revision 400" in problem.summary
     assert "--survivor" in problem.remedy
     assert not problem.decisions
+
+
+@pytest.mark.parametrize(
+    "cluster",
+    [
+        beside_new_quorum(5),
+        survey(serving(0, revision=2), serving(1, revision=2), serving(2)),
+        survey(absent(0), absent(1), absent(2)),
+    ],
+    ids=["one history serves", "both serve", "none serves"],
+)
+def test_a_choice_says_once_for_each_history_what_keeping_it_loses(cluster):
+    summary = refusal(diagnose(cluster, other_history=("etcd-2",)), "split-history").summary
+    assert [line for line in summary.splitlines() if "Keeping" in line] == [
+        "- Keeping etcd-0 loses 1 key that only etcd-2 has: /etcd-2.",
+        "- Keeping etcd-2 loses 1 key that only etcd-0 has: /etcd-0.",
+    ]
 
 
 def test_a_requested_replacement_must_leave_a_quorum():

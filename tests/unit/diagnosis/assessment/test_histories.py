@@ -123,10 +123,14 @@ def test_serving_ancestor_needs_only_the_survivor(decide: Decide) -> None:
 @pytest.mark.parametrize(
     ("other", "states", "says"),
     [
-        (stopped(1), {41: OLD | {b"a": b"other"}}, "differs in a."),
-        (stopped(1), {41: {b"b": b"1"}}, "differs in a."),
-        (stopped(1), {41: OLD | {b"z": b"1"}}, "differs in z, a."),  # Only the survivor has changed `a`.
-        (stopped(1), {41: SURVIVOR[41] | {b"x\n\x1b": b"1"}}, r"differs in x\n\x1b."),
+        (stopped(1), {41: OLD | {b"a": b"other"}}, "1 key with another value: a."),
+        (stopped(1), {41: {b"b": b"1"}}, "deleted or never had 1 key: a."),
+        (
+            stopped(1),
+            {41: OLD | {b"z": b"1"}},
+            f"1 key that only {name(1)} has: z.",
+        ),  # Only the survivor has changed `a`.
+        (stopped(1), {41: SURVIVOR[41] | {b"x\n\x1b": b"1"}}, r"has: x\n\x1b."),
         (stopped(1), {39: OLD}, "has compacted revision 39"),
         (stopped(1, unreadable("torn")), {}, "could not be compared: torn."),
     ],
@@ -136,10 +140,20 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
     for found in (decide(other, states), decide(other, states, 0), decide(other, states, accept=True)):
         assert not found.acts
         assert found.problems[0].decisions == Decisions(survivor=name(0), accept_loss=True)
-        assert says in found.proof[0]
+        assert says in found.proof[1]
     accepted = decide(other, states, 0, accept=True)
     assert accepted.acts
     assert f"only on {name(1)} is lost" in accepted.loss
+
+
+def test_choice_shows_the_keys_of_each_history_and_what_keeping_it_loses(decide: Decide) -> None:
+    states = {50: {}, 900: {b"heartbeat": b"1"}}
+    shown = decide(forced(1), states, 0).proof
+    assert [row.split()[-1] for row in shown[0].splitlines()[1:4]] == ["keys", "2", "1"]
+    own = f"- Keeping {name(0)} loses 1 key that only {name(1)} has: heartbeat."
+    assert list(shown[1:3]) == [own, f"- Keeping {name(1)} loses 2 keys that only {name(0)} has: a, new."]
+    decided_proof = decide(forced(1), states, 0, accept=True).proof
+    assert [line for line in decided_proof if line.startswith("- Keeping")] == [own]
 
 
 @pytest.mark.parametrize("lost", [(), (1,)])

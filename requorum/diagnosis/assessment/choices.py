@@ -1,0 +1,36 @@
+"""Say what a choice between histories would lose, in the same words for hosts and for pods."""
+
+from __future__ import annotations
+
+from requorum.audit.text import plural
+from requorum.etcd.storage.key_loss import KeyLoss, KeySample
+
+_NAME_BYTES = 120
+
+
+def describe_choice(kept: str, other: str, loss: KeyLoss) -> str:
+    """Return a list item about what is lost of `other` if the data of `kept` is chosen."""
+    loses = f"Keeping {kept} {'may lose' if loss.doubt else 'loses'}"
+    sentences = []
+    if loss.only_discarded.count:
+        sentences.append(f"{loses} {_count(loss.only_discarded)} that only {other} has: {_name(loss.only_discarded)}.")
+    if loss.changed.count:
+        sentences.append(
+            f"{loses} what {other} has in {_count(loss.changed)} with another value: {_name(loss.changed)}."
+        )
+    if not sentences:
+        sentences.append(f"{loses} {'data' if loss.doubt else 'no key'} of {other}.")
+        if loss.only_kept.count:
+            sentences.append(f"{other} has deleted or never had {_count(loss.only_kept)}: {_name(loss.only_kept)}.")
+    return " ".join(["-", *sentences, loss.doubt]).rstrip()
+
+
+def _count(keys: KeySample) -> str:
+    return plural(keys.count, "key", grouped=True)
+
+
+def _name(keys: KeySample) -> str:
+    names = ", ".join(repr(key[:_NAME_BYTES])[2:-1] for key in keys.first)
+    if unnamed := keys.count - len(keys.first):
+        return f"{names} and {unnamed:,} more"
+    return names

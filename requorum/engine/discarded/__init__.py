@@ -1,0 +1,1 @@
+"""List the keys that only discarded data has, after the cluster is recovered."""

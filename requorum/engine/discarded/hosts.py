@@ -1,0 +1,98 @@
+"""Provide the kept and the discarded data of hosts. Nothing on a host is changed."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+
+from requorum.audit.journal.records import DISCARDED, BackupVerified
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.discarded.listing import list_discarded, require_room
+from requorum.engine.discarded.rules import find_discarding_hosts
+from requorum.engine.run import Run
+from requorum.etcd.storage.errors import DataError
+from requorum.operations.etcd import aside_directory
+from requorum.remote import harmless
+from requorum.remote.watch import STALL_SECONDS, watch_read
+
+_DATA = "data.tar.gz"
+_WAL = "wal.tar.gz"
+
+
+def list_discarded_keys(run: Run) -> None:
+    """List the keys that only the hosts' discarded data has. Call it after the fetches. Raises only JournalError."""
+    hosts = find_discarding_hosts(run.current_diagnosis, run.inventory)
+    list_discarded(run, sorted(hosts & run.reached.keys()), HostData(run))
+
+
+class HostData:
+    """Implements `DiscardedData` with a run's fetched backups."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def kept(self) -> Path:
+        diagnosis = self._run.current_diagnosis
+        if diagnosis.restore and diagnosis.snapshot:
+            return Path(diagnosis.snapshot.local_path)
+        forced = self._run.backup_folder / f"{diagnosis.survivor}-{_DATA}"
+        if diagnosis.verdict is Verdict.LOST and forced.exists():  # Unlike the snapshot, it has no later writes.
+            return self._with_wal(forced)
+        return self._run.backup_folder / f"{diagnosis.survivor}-snapshot-after.tar.gz"
+
+    def copies(self, member: str) -> list[Path]:
+        run = self._run
+        if not run.inventory.backup.fetch:
+            raise DataError("With `backup.fetch: false`, the old data stays on its host")
+        if run.current_diagnosis.restore:
+            return self._fetch_moved_aside(member)
+        archives = set()
+        for entry in run.journal.entries():
+            record = entry.record
+            if isinstance(record, BackupVerified) and record.host == member and record.copy.endswith(_DATA):
+                archives.add(run.folder / record.copy)
+        return [self._with_wal(archive) for archive in sorted(archives)]
+
+    def _with_wal(self, archive: Path) -> Path:
+        """Return one path for a member's data. If its WAL has an archive of its own, a directory links to both."""
+        wal = archive.with_name(archive.name.removesuffix(_DATA) + _WAL)
+        if not wal.exists():
+            return archive
+        directory = self._run.folder / DISCARDED / archive.name.removesuffix(".tar.gz")
+        if not directory.exists():
+            directory.mkdir(parents=True)
+            for part in (archive, wal):
+                (directory / part.name).symlink_to(os.path.relpath(part, directory))
+        return directory
+
+    def _fetch_moved_aside(self, host: str) -> list[Path]:
+        """Fetch the files that a restore has moved aside. It has not copied them, which would prolong the outage."""
+        run = self._run
+        remote = run.remotes[host]
+        conf = run.reached[host].conf
+        aside = f"{conf.data_dir}/{aside_directory(run.recovery)}"
+        # The first pass of the move has the original files.
+        wal = "log/1" if conf.own_wal_dir else f"1{conf.wal_dir.removeprefix(conf.data_dir)}"
+        script = f"""[ -d {shlex.quote(aside)} ] || exit 0
+cd {shlex.quote(aside)} || exit
+for part in 1/member/snap {shlex.quote(wal)}; do [ ! -d "$part" ] || du -sL -B1 "$part" || exit; done"""
+        result = remote.run(harmless(script), seconds=60)
+        if result.exit != 0:
+            raise DataError(f"{aside} cannot be read: {result.stderr.strip()}")
+        sizes = {}
+        for line in result.stdout.splitlines():
+            used, _, part = line.partition("\t")
+            sizes[part] = int(used)
+        if not sizes:
+            return []
+
+        total = sum(sizes.values())
+        require_room(run.folder, total)
+        run.backup_folder.mkdir(mode=0o700, exist_ok=True)
+        archive = run.backup_folder / f"{host}-old-{_DATA}"
+        send = f"set -o pipefail\nnice tar -C {shlex.quote(aside)} -hS -cf - {shlex.join(sizes)} | nice gzip -1"
+        digest = remote.fetch(watch_read("Fetch the old data", total, send), archive, seconds=STALL_SECONDS, size=total)
+        name = str(archive.relative_to(run.folder))
+        run.journal.add(BackupVerified(run.step, host, aside, name, digest, "the files that were moved aside"))
+        return [archive]

@@ -1,0 +1,130 @@
+"""Write the lists of discarded keys to a run's directory, and journal them. Hosts and StatefulSets share this.
+
+Invariant: a list never fails a recovery. Whatever goes wrong is recorded in its place, and the journal keeps its room.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from functools import cache
+from pathlib import Path
+from typing import Protocol
+
+from requorum import invocation
+from requorum.audit.journal.records import DISCARDED, KeysDiscarded, Noted, NoteTopic
+from requorum.audit.report.discarded import merge_alike
+from requorum.audit.text import plural, size
+from requorum.backups.format import SavedFile
+from requorum.diagnosis.wording import command, lines
+from requorum.engine.base_run import BaseRun
+from requorum.engine.local_disk import measure_locally
+from requorum.engine.roles import CONTROL_NODE
+from requorum.remote.atomic_file import atomic_file
+from requorum.salvage.reading.etcdctl_output import escape
+from requorum.salvage.reading.sides import CHANGED, ONLY_DISCARDED, Sides, explain_failure
+from requorum.salvage.reading.source import Source, open_source
+
+KEYS_IN_REPORT = 200
+"""How many keys of each kind the journal and the report have. The file has all of them."""
+_NAME_LENGTH = 300
+_RESERVE = 64 << 20
+"""The bytes that are left free for the journal and the reports."""
+
+
+class DiscardedData(Protocol):
+    """Provides copies on the control node. The methods may fetch them, and may raise any error."""
+
+    def kept(self) -> Path:
+        """Return a copy of the data that the cluster has kept."""
+
+    def copies(self, member: str) -> Sequence[Path]:
+        """Return the copies of a member's old data in the run's directory; none if it had no data."""
+
+
+def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData) -> None:
+    """List the keys of these members' old data that the cluster lacks. Raises only JournalError."""
+    records = []
+    with closing(ExitStack()) as files:
+        open_kept = cache(lambda: files.enter_context(open_source(data.kept(), ())))
+        for member in members:
+            try:
+                for copy in data.copies(member):
+                    records.append(_write_list(run, member, copy, open_kept()))
+            except Exception as error:  # noqa: BLE001 (not even a bug in a reader may fail the recovery)
+                records.append(KeysDiscarded((member,), doubt=explain_failure(error)))
+    decisions = run.inventory.decisions
+    is_chosen = decisions.survivor or decisions.accept_loss or run.inventory.flag_or_key_accepts_loss
+    for record in records:
+        run.journal.add(record)
+    for record in merge_alike(records):
+        topic: NoteTopic = "manual-task" if is_chosen and record.command else ""
+        run.journal.add(Noted(run.step, CONTROL_NODE, _describe(record, run.folder), topic))
+
+
+def require_room(folder: Path, needed: int) -> None:
+    """Raise OSError unless a run's directory can take this many bytes, and then still its reports."""
+    if not measure_locally(folder).has_space_for(needed + _RESERVE):
+        raise OSError(f"{folder} has less than {size(needed + _RESERVE)} free")
+
+
+def _write_list(run: BaseRun, member: str, copy: Path, kept: Source) -> KeysDiscarded:
+    name = f"{DISCARDED}/{copy.name.removesuffix('.tar.gz')}.txt"
+    (run.folder / DISCARDED).mkdir(mode=0o700, exist_ok=True)
+    names = hashlib.sha256()
+    counts = Counter[str]()
+    first: dict[str, list[str]] = {ONLY_DISCARDED: [], CHANGED: []}
+    with atomic_file(run.folder / name) as file:
+        with open_source(copy, ()) as discarded:
+            sides = Sides(kept, discarded)
+            for sign, key in sides.differences():
+                if sign not in first:
+                    continue
+                text = escape(key)
+                line = f"{sign} {text}\n".encode()
+                file.write(line)
+                names.update(line)
+                counts[sign] += 1
+                if counts[sign] <= KEYS_IN_REPORT:
+                    first[sign].append(text[:_NAME_LENGTH] + "…" * (len(text) > _NAME_LENGTH))
+        get = invocation.subcommand(invocation.join(["get", str(copy.absolute()), "", "--prefix", *sides.get_options]))
+        file.write(
+            f"# {counts[ONLY_DISCARDED]} only in the old data of {member} ({ONLY_DISCARDED}), "
+            f"{counts[CHANGED]} with another value there ({CHANGED}). {sides.doubt}".rstrip().encode()
+        )
+        file.write(f"\n# To read that data, or with a prefix in place of '' a part of it:\n#   {get}\n".encode())
+        require_room(run.folder, 0)
+    return KeysDiscarded(
+        hosts=(member,),
+        file=name,
+        sha256=SavedFile.of(run.folder / name).sha256,
+        names_sha256=names.hexdigest(),
+        command=get if counts else "",
+        key_count=sides.discarded.key_count,
+        revision=sides.discarded.wal.last_revision,
+        kept_key_count=sides.kept.key_count,
+        kept_revision=sides.kept.wal.last_revision,
+        only_count=counts[ONLY_DISCARDED],
+        only=tuple(first[ONLY_DISCARDED]),
+        changed_count=counts[CHANGED],
+        changed=tuple(first[CHANGED]),
+        doubt=sides.doubt,
+    )
+
+
+def _describe(record: KeysDiscarded, folder: Path) -> str:
+    subject = f"The old data of {', '.join(record.hosts)}"
+    if not record.file:
+        return f"{subject} has no list of discarded keys. {record.doubt}"
+    if not record.command:
+        return f"{subject} shows no key or value that the kept data lacks. {record.doubt}".rstrip()
+    only = plural(record.only_count, "key", grouped=True)
+    return lines(
+        f"{subject} has {only} that the kept data lacks, and {record.changed_count:,} with another value.",
+        record.doubt,
+        "To see their names, and to read that data:",
+        command(invocation.join(["cat", str(folder.absolute() / record.file)])),
+        command(record.command),
+    )

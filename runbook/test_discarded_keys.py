@@ -1,0 +1,19 @@
+"""Tell the operator which keys a run has given up: with another history, a replaced member, or a restore."""
+
+from __future__ import annotations
+
+import requorum.api as api
+from requorum.api import ACTS, Cluster, Role, Roles, find_discarding_hosts, postcondition, role, step
+
+
+@role
+def discard_once(roles: Roles) -> tuple[str, ...]:
+    """Select the control node if any host's data is discarded."""
+    return roles.hosts(Role.CONTROL_NODE) if find_discarding_hosts(roles.diagnosis, roles.inventory) else ()
+
+
+@step(78.5, "List the discarded keys", on=discard_once, when=ACTS)
+def test_list_discarded_keys(cluster: Cluster) -> None:
+    """The cluster is already recovered. If the old data cannot be read, the report says why, and the run goes on."""
+    with postcondition("the keys that only the old data has are listed, as far as it can be read"):
+        api.list_discarded_keys(cluster.run)

@@ -1,0 +1,173 @@
+"""A run lists the keys that it has discarded, with a command that reads them, and no fault of that list fails it."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+import sys
+import tarfile
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.journal.records import BackupVerified, KeysDiscarded, Noted
+from requorum.audit.report.render import write_all
+from requorum.backups.key_store import SnapshotStore
+from requorum.diagnosis.assessment.hosts import CRASHES, Assessment, Standing
+from requorum.diagnosis.assessment.means import HISTORIES, REPLACE
+from requorum.diagnosis.restores import RestorePlan
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.discarded import listing
+from requorum.engine.discarded.hosts import HostData
+from requorum.engine.discarded.listing import KEYS_IN_REPORT, list_discarded
+from requorum.engine.discarded.rules import find_discarding_hosts
+from requorum.engine.run import Run
+from requorum.etcd.snapshot import Replayed
+from requorum.facts.machine.disk import Room
+from requorum.facts.marker import RepairWork, Restore
+from requorum.salvage.reading.sides import measure_loss
+from requorum.salvage.rescue.bolt_writer import write_database
+from tests.unit.builders import inventory
+from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
+from tests.unit.facts.samples import Sample
+
+KEPT = {b"/same": b"1", b"/changed": b"1", b"/kept": b"1"}
+OLD = {b"/same": b"1", b"/changed": b"hunter2", b"/only<b>\n\xff": b"hunter3", b"/only2": b""}
+
+
+def text_field(tag: int, value: bytes) -> bytes:
+    return number(tag << 3 | 2) + number(len(value)) + value
+
+
+def database(path: Path, keys: dict[bytes, bytes]) -> Path:
+    """Write a database with these keys, which has applied entry 1."""
+    records = []
+    for revision, (key, value) in enumerate(keys.items(), 2):
+        record = text_field(1, key) + field(2, revision) + field(3, revision) + field(4, 1) + text_field(5, value)
+        records.append((revision.to_bytes(8, "big") + b"_" + bytes(8), record))
+    buckets = SnapshotStore(Sample("3.4.23").snapshot()).contents()
+    meta = [(b"consistent_index", (1).to_bytes(8, "big"))]
+    path.parent.mkdir(parents=True, exist_ok=True)
+    write_database(path, buckets | {b"key": records, b"meta": meta}, checksum=False)
+    return path
+
+
+@dataclass
+class FakeData:
+    directory: Path
+    old: dict[str, dict[bytes, bytes] | None]
+    """None stands for a file that is not a database."""
+
+    def kept(self) -> Path:
+        return database(self.directory / "kept.db", KEPT)
+
+    def copies(self, member: str) -> list[Path]:
+        path = database(self.directory / member, self.old[member] or {})
+        if self.old[member] is None:
+            path.write_text("torn")
+        return [path]
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> Run:
+    folder = tmp_path / "my run"
+    folder.mkdir()
+    begun = Run("recovery", inventory(accept_loss=True), folder, "r1", "ada@desk", 1, ())
+    begun.begin()
+    return begun
+
+
+def recorded(run: Run, kind: type) -> list:
+    return [entry.record for entry in run.journal.entries() if isinstance(entry.record, kind)]
+
+
+def discard(run: Run, **old: dict[bytes, bytes] | None) -> list[KeysDiscarded]:
+    list_discarded(run, list(old), FakeData(run.backup_folder, old))
+    return recorded(run, KeysDiscarded)
+
+
+def paste(command: str) -> bytes:
+    return subprocess.check_output([sys.executable, "-m", *shlex.split(command)], timeout=60)
+
+
+def test_the_file_and_the_report_have_the_names_and_only_the_command_shows_values(run: Run) -> None:
+    [record] = discard(run, a=OLD)
+    listed = (run.folder / record.file).read_text()
+    assert listed.splitlines()[:3] == ["~ /changed", "- /only2", r"- /only<b>\n\xff"]
+    assert record.command in listed
+    page = write_all(run.folder).read_text()
+    assert "/only&lt;b&gt;" in page
+    assert "hunter" not in listed + page + run.journal.path.read_text()
+    assert b"/changed\nhunter2\n" in paste(record.command)
+
+
+def test_only_the_file_has_all_of_a_long_list(run: Run) -> None:
+    [record] = discard(run, a={b"/k%d" % n: b"" for n in range(1000)})
+    assert (record.only_count, len(record.only)) == (1000, KEYS_IN_REPORT)
+    assert (run.folder / record.file).read_text().count("- /k") == 1000
+
+
+def test_equal_lists_are_one_task_and_unreadable_data_stops_nothing(run: Run) -> None:
+    discard(run, a=None, b=OLD, c=OLD, d=KEPT)
+    notes = recorded(run, Noted)
+    assert [note.topic for note in notes] == ["", "manual-task", ""]
+    assert "could not be compared" in notes[0].text
+    assert "of b, c has 2 keys that the kept data lacks, and 1 with" in notes[1].text
+
+
+def test_a_list_leaves_the_last_room_to_the_journal(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listing, "measure_locally", lambda _: Room(1 << 20))
+    [record] = discard(run, a=OLD)
+    assert "has less than" in record.doubt
+    assert list(run.folder.glob("discarded/*")) == []
+
+
+def test_the_last_write_in_a_separate_wal_is_listed_and_can_be_read(run: Run, tmp_path: Path) -> None:
+    wal = Writer()
+    wal.snapshot(0, 0)
+    wal.entry(1, 2)
+    wal.entry(2, 2, text_field(4, text_field(1, b"/last") + text_field(2, b"hunter4")) + text_field(100, field(1, 7)))
+    wal.state(2, commit=1)
+    (tmp_path / FIRST).write_bytes(wal.content + bytes(4096))
+    run.backup_folder.mkdir()
+    for label, file, name in (
+        ("a-wal", tmp_path / FIRST, FIRST),
+        ("a-data", database(tmp_path / "old", {}), "member/snap/db"),
+        ("b-snapshot-after", database(tmp_path / "kept", KEPT), "snapshot.db"),
+    ):
+        with tarfile.open(run.backup_folder / f"{label}.tar.gz", "w:gz") as archive:
+            archive.add(file, name)
+        run.journal.add(BackupVerified("", label[0], "", f"backup/{label}.tar.gz", "", ""))
+    run.diagnosis = Diagnosis(Verdict.DEGRADED, (), survivor="b")
+    list_discarded(run, ["a"], HostData(run))
+    [record] = recorded(run, KeysDiscarded)
+    assert (record.only, record.doubt) == (("/last",), "")
+    assert b"/last\nhunter4\n" in paste(record.command)
+
+
+def test_one_comparison_gives_the_cost_of_both_choices(tmp_path: Path) -> None:
+    kept = database(tmp_path / "kept.db", KEPT)
+    old = database(tmp_path / "old.db", OLD)
+    loss = measure_loss(kept, old)
+    assert (loss.kept_count, loss.discarded_count, loss.only_discarded.count) == (3, 4, 2)
+    assert loss.reverse() == measure_loss(old, kept)
+    assert "does not exist" in measure_loss(kept, tmp_path / "missing").doubt
+
+
+@pytest.mark.parametrize("repair", [HISTORIES, REPLACE])
+def test_a_repair_lists_its_hosts_unless_their_data_is_only_damaged(repair: str) -> None:
+    diagnosis = Diagnosis(Verdict.UNFINISHED, (), repairs=(RepairWork(repair, ("a", "b"), (("id", "why"),)),))
+    assert find_discarding_hosts(diagnosis, inventory()) == {"a", "b"}
+    crashed = replace(diagnosis, assessments=(Assessment("b", Standing.FAULTY, reason=CRASHES),))
+    assert find_discarding_hosts(crashed, inventory()) == {"a"}
+
+
+@pytest.mark.parametrize(
+    ("replayed", "accept_loss", "hosts"),
+    [(None, True, {"a"}), (None, False, set()), (Replayed("7"), True, {"a"}), (Replayed(), True, set())],
+)
+def test_a_restore_lists_keys_if_it_goes_back(replayed: Replayed | None, accept_loss: bool, hosts: set[str]) -> None:
+    plan = RestorePlan(Restore("", "", (), replayed=replayed))
+    diagnosis = Diagnosis(Verdict.RESTORE, (), members=("a",), plans=(plan,))
+    assert find_discarding_hosts(diagnosis, inventory(accept_loss=accept_loss)) == hosts
