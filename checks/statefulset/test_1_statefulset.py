@@ -12,6 +12,7 @@ from requorum.statefulset.api import (
     postcondition,
     require,
     step,
+    verify_certificates,
 )
 
 
@@ -27,6 +28,12 @@ def test_cluster_is_whole(statefulset: StatefulSet) -> None:
     """Emptied pods can bootstrap a second history under the same cluster ID."""
     with postcondition("the members have the same data, each has a pod, and no alarm or recovery is pending"):
         require(statefulset.faults())
+
+
+@step(18, "Check when the certificates expire", on=On.WITH_TLS, when=ALWAYS)
+def test_certificate_dates(host: PodHost, statefulset: StatefulSet) -> None:
+    """The files are read in the member's own container, which takes a shell."""
+    verify_certificates(host, statefulset)
 
 
 @step(20, "Check that a rebuild would be possible", on=On.CONTROL_NODE, when=ALWAYS)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from pathlib import PurePosixPath
 
+from requorum.diagnosis.health import CERTIFICATE_DAYS
 from requorum.plugin import ABORT, ACTS, ALWAYS
 from requorum.plugin.steps.assertions import require
-from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, step
+from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step
 from requorum.plugin.steps.waiting import wait_for, wait_until
 from requorum.procedures.backup.newest import inspect_newest_backup
 from requorum.procedures.backup.verification import read_saved_snapshot
@@ -14,6 +15,7 @@ from requorum.statefulset.changes.files import CHECKSUMS
 from requorum.statefulset.discarded import list_discarded_keys
 from requorum.statefulset.fixture import PodHost, StatefulSet
 from requorum.statefulset.restoring import StoppedVolumes, compare_with_snapshot, read_restored
+from requorum.statefulset.rules.pod_files import check_certificates
 from requorum.statefulset.run import On
 
 __all__ = [
@@ -38,9 +40,19 @@ __all__ = [
     "require",
     "save_snapshot",
     "step",
+    "verify_certificates",
     "wait_for",
     "wait_until",
 ]
+
+
+def verify_certificates(host: PodHost, statefulset: StatefulSet) -> None:
+    """Be the step that checks when a member's certificates expire. It is skipped unless all of them were read."""
+    certificates = statefulset.run.certificates[host.name]
+    with precondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):
+        require(check_certificates(host.name, certificates, CERTIFICATE_DAYS))
+        if certificates.unread:
+            skip(certificates.unread)
 
 
 def save_snapshot(host: PodHost, statefulset: StatefulSet) -> None:

@@ -15,11 +15,13 @@ from requorum.diagnosis.preflight.capacity import CORRUPT
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.parsing.backup_names import SNAPSHOT
 from requorum.problems import Problem
-from requorum.procedures.backup.procedure import NoBackupError
+from requorum.procedures.backup.lineage import find_predecessors
+from requorum.procedures.backup.procedure import NoBackupError, require_local_room
 from requorum.remote import CommandEnded, RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
 from requorum.statefulset.access.session import Session
+from requorum.statefulset.facts.lineage import Lineage
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.causes import advise_plan, check_login
 
@@ -27,6 +29,7 @@ from requorum.statefulset.rules.causes import advise_plan, check_login
 class StatefulSetJob:
     def __init__(self, inventory: StatefulSetInventory, staging: Staging, cleanup: ExitStack) -> None:
         self._inventory = inventory
+        self._staging = staging
         self._directory = staging.directory
         self._journal = Journal(staging.directory / JOURNAL)
         session = Session(Kubectl(inventory.target, self._record), inventory.etcd.auth)
@@ -42,6 +45,7 @@ class StatefulSetJob:
             if problems := _find_objections(survey):
                 raise NoBackupError(problems, is_refusal=True)
             source = survey.serving[-1]
+            require_local_room(self._staging, source.status.db_bytes if source.status else 0)
             snapshot = self._session.fetch_snapshot(survey.workload, source.name, self._directory)
         except RemoteError as error:
             problem = Problem("backup-failed", error.host, f"Expected: {error.expected}.\n{error.found}", error.advice)
@@ -53,15 +57,18 @@ class StatefulSetJob:
         self.warnings += [f"{replica.name} does not serve." for replica in survey.failed]
         if survey.has_alarm(CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
+        cluster_id = f"{survey.members.cluster_id:x}"
+        replaced = Lineage.of(survey.workload).replaced_by(cluster_id)
         return Manifest(
             cluster=self._inventory.cluster,
-            cluster_id=f"{survey.members.cluster_id:x}",
+            cluster_id=cluster_id,
             taken_at=now,
             host=source.name,
             etcd_version=source.status.version if source.status else "",
             revision=snapshot.revision,
             keys=snapshot.key_count,
             files={path.name: SavedFile.of(path) for path in sorted(self._directory.iterdir())},
+            predecessors=find_predecessors(cluster_id, self._directory / SNAPSHOT, (), earlier, replaced),
             consistent_index=snapshot.consistent_index,
             member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
         )

@@ -11,7 +11,7 @@ from requorum.audit.journal.records import Mode
 from requorum.audit.plan_file import Basis
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.earlier_runs import outline_earlier_runs
-from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
+from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status, list_expiries
 from requorum.inventory import Inventory
 from requorum.plugin.cluster import Console, Extras, ManagedCluster
 from requorum.plugin.options import usage_error
@@ -113,6 +113,11 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
 
     def status(self) -> ClusterStatus:
         status = cluster_status(self.run.inventory, (), self.run.current_diagnosis)
+        for certificates in self.run.certificates.values():
+            now = certificates.time.timestamp()
+            for end in list_expiries(certificates.read, now):
+                if status.certificate_expires_at is None or end < status.certificate_expires_at:
+                    status = replace(status, certificate_expires_at=end, certificate_seconds=end - now)
         survey = self.run.survey
         if len(survey.histories) != 1:
             return status
@@ -178,7 +183,6 @@ def _refuse_inapplicable(request: Request) -> None:
         "--ask-pass": request.ask_pass,
         "--ask-become-pass": request.ask_become_pass,
         "--fence": decisions.fence,
-        "--accept-failover": decisions.accept_failover,
         "--accept-difference": decisions.differences,
     }
     for flag, value in given.items():

@@ -10,13 +10,14 @@ from requorum.audit.journal.records import HostSurveyed, MemberState, VerdictGiv
 from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import Place, check_room
-from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.wording import lines
 from requorum.engine.local_disk import measure_locally
 from requorum.etcd.bump import Bump
 from requorum.inventory.decisions import resolve_decisions
 from requorum.problems import Problem
 from requorum.statefulset.access.kubectl import wait_out
+from requorum.statefulset.access.pod_files import survey_certificates
 from requorum.statefulset.data.snapshot import choose_bump
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
@@ -41,6 +42,9 @@ def examine_statefulset(run: StatefulSetRun) -> None:
         return "unsettled" if run.diagnosis.settling else ""
 
     wait_out(find_unsettled, SETTLE_SECONDS)
+    is_healthy = run.current_diagnosis.verdict is Verdict.HEALTHY
+    if run.mode == "checks" or (run.mode == "preconditions" and is_healthy):
+        run.certificates = survey_certificates(run.session.surveyor, run.survey)
     run.session.temporary.dismiss()
     run.surveyed_at = time.monotonic()
 

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from requorum import progress
 from requorum.facts.shell import PROBE
+from requorum.platforms.patroni.elections import wait_for_cycle
+from requorum.platforms.patroni.rules import list_tasks
 from requorum.problems import Problem
 from requorum.remote.testinfra import TestinfraHost
 from requorum.salvage.inspection.space import advise_on_writers
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.permissions import check_permissions
+from requorum.statefulset.access.pod_files import has_deleted_database
 from requorum.statefulset.access.pods import START_SECONDS, TOOLS_ADVICE
 from requorum.statefulset.access.session import MemberShell
+from requorum.statefulset.data.patroni import ask_from
 from requorum.statefulset.facts.marker import Marker, parse_marker
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.operations import Operations
@@ -21,6 +27,7 @@ from requorum.statefulset.rules.causes import explain_failure
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.fence import advise_on_fence
 from requorum.statefulset.rules.members import check_served_data
+from requorum.statefulset.rules.pod_files import explain_deleted_database
 from requorum.statefulset.rules.rollout import check_staged_image
 from requorum.statefulset.rules.traps import (
     check_owner,
@@ -77,6 +84,11 @@ class StatefulSet:
         problems += list(check_settings(survey)) or check_storage(survey, survey.replicas.values())
         problems += [*check_owner(self._workload), *check_start_without_quorum(survey), *check_scaling(self._workload)]
         problems += check_staged_image(survey, survey.replicas)
+        pods = [replica.pod for replica in survey.serving if replica.pod]
+        deletions = map_concurrently(partial(has_deleted_database, self._session.kubectl), pods)
+        for pod, is_deleted in zip(pods, deletions, strict=True):
+            if is_deleted:
+                problems.append(explain_deleted_database(pod.name))
         for replica in survey.serving[:1]:
             problems += check_version(replica.name, replica.status.version if replica.status else "")
             if replica.pod and not survey.target.tools_image and not self._session.surveyor.has_shell(replica.pod):
@@ -88,7 +100,23 @@ class StatefulSet:
         bump = self.run.bump
         restarts = bump.result if bump and bump.clients_to_restart else ""
         writers = advise_on_writers(self.work.usage)
-        return [advise_on_fence(self.survey, self.work), restarts, writers, describe_removal_hook(self._workload)]
+        patroni = list_tasks(self.work.patroni, self.run.inventory.decisions) if self.work.patroni else []
+        return [
+            advise_on_fence(self.survey, self.work),
+            restarts,
+            *patroni,
+            writers,
+            describe_removal_hook(self._workload),
+        ]
+
+    def wait_for_patroni(self) -> None:
+        """Wait until no node of Patroni can still be acting on a key from the stopped members."""
+        wait_for_cycle(self.work.patroni, time.monotonic())
+
+    def check_elections(self) -> list[Problem]:
+        """Return why Patroni's elections may fail or lose transactions, unless that is accepted."""
+        shell = self._session.maintenance_shell(self._workload, self.work.kept[0])
+        return ask_from(shell, self.run.inventory.decisions).check(self.work.patroni).problems
 
     def marker(self) -> Marker | None:
         return parse_marker(self._session.kubectl.workload())

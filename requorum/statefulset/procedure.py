@@ -15,6 +15,7 @@ from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.diagnosis.wording import lines
 from requorum.etcd.snapshot import LATEST
+from requorum.platforms.patroni.rules import make_plan
 from requorum.plugin.plans.basis import REJOINS
 from requorum.procedures.description import Description, Item
 from requorum.procedures.repair import REPAIR_ROLE
@@ -116,6 +117,8 @@ class Recovery(Description[StatefulSetRun]):
             yield "Restore", f"{pods}, from the snapshot that an earlier run has put on the volumes."
         if self.run.bump:
             yield "Revision", self.run.bump.announcement
+        if clusters := self.run.work.patroni:
+            yield from make_plan(clusters, self.run.inventory.decisions).notices
 
     def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
         work = self.run.work

@@ -52,7 +52,9 @@ class StoppedVolumes:
     def make_snapshot(self, shell: PodShell) -> Restored:
         """Write the run's snapshot, with a sandbox in this pod. Raises SnapshotError, OutputError and RemoteError."""
         run = self._run
-        snapshot = self._ingredients.write(PodSandbox(shell, run.version), self._forecast, run.snapshot_path)
+        snapshot = self._ingredients.write(
+            PodSandbox(shell, run.version), self._forecast, run.snapshot_path, run.work.patroni
+        )
         peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
         cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
         return describe_restored(snapshot, run.bump.amount if run.bump else 0, cluster_id)

@@ -22,6 +22,7 @@ from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.permissions import Permission
 from requorum.statefulset.access.session import MemberShell, Session
 from requorum.statefulset.data.inspector import VolumeInspector
+from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.marker import Rebuild
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume
@@ -35,6 +36,8 @@ class On(str, Enum):
     ACTS_ONCE = "acts"
     READINESS_ONCE = "readiness"
     MEMBERS = "members"
+    WITH_TLS = "with TLS"
+    PATRONI_ONCE = "patroni"
     SERVING_SOURCE = "serving source"
     STARTED_SOURCE = "started source"
     STOPPED = "stopped"
@@ -69,6 +72,8 @@ class StatefulSetRun(BaseRun):
     """The snapshot that `--restore` names."""
     scratch: Path = Path()
     """The temporary directory with the copies of the volumes."""
+    certificates: Mapping[str, PodCertificates] = field(default_factory=dict)
+    """Those of the members that use TLS, in a run that only checks the cluster."""
     missing_permissions: Sequence[Permission] = ()
     seen_lock: LockState | None = None
     """The lock as this run found it."""
@@ -165,6 +170,7 @@ class StatefulSetRun(BaseRun):
 
     def _roles(self) -> dict[On, bool | Sequence[str]]:
         roles: dict[On, bool | Sequence[str]] = {On.CONTROL_NODE: True, On.MEMBERS: self.inventory.pods}
+        roles[On.WITH_TLS] = tuple(self.certificates)
         if not self.acts:
             is_healthy = self.current_diagnosis.verdict is Verdict.HEALTHY
             return roles | {On.READINESS_ONCE: is_healthy and self.mode == "preconditions"}
@@ -191,6 +197,7 @@ class StatefulSetRun(BaseRun):
         roles[On.RESTORED] = [name for name in work.rebuild.pods if name in work.kept]
         if work.stops_all:
             roles[On.STOP_ONCE] = True
+            roles[On.PATRONI_ONCE] = bool(work.patroni)
             roles[On.INSTALLED] = work.kept
         if work.forecast:
             roles[On.FETCHED] = work.rebuild.fetched

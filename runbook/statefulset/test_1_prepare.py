@@ -14,6 +14,7 @@ from requorum.statefulset.api import (
     require,
     save_snapshot,
     step,
+    verify_certificates,
     wait_for,
 )
 
@@ -30,6 +31,12 @@ def test_readiness(statefulset: StatefulSet) -> None:
     """On a healthy cluster, `--preconditions` looks for what would refuse a recovery one day."""
     with precondition("the permissions, the settings and the claims allow a rebuild"):
         require(statefulset.check_recoverable())
+
+
+@step(12, "Check when the certificates expire", on=On.WITH_TLS, when=ALWAYS)
+def test_certificate_dates(host: PodHost, statefulset: StatefulSet) -> None:
+    """On a healthy cluster, `--preconditions` reads them even if the image has no shell."""
+    verify_certificates(host, statefulset)
 
 
 @step(20, "Mark the StatefulSet", on=On.ACTS_ONCE, when=ACTS)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from datetime import datetime, timezone
 
 from requorum.statefulset.access.lock import annotation_path, setting
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.changes.base import ClusterChange
 from requorum.statefulset.changes.pods import WHEN_SCALED
+from requorum.statefulset.facts.lineage import LINEAGE, Lineage
 from requorum.statefulset.facts.marker import LAST_RESTORE, MARKER, Marker, Stage, describe_restore
 from requorum.statefulset.facts.settings import Json
 
@@ -69,6 +71,10 @@ class RemoveMarker(ClusterChange):
         if marker.deleted_claims and not session.kubectl.unrecorded.workload().fence:
             operations.append(setting(WHEN_SCALED, "Delete"))
         rebuild = marker.rebuild
+        if self.serving and rebuild and rebuild.restored:
+            now = datetime.now(timezone.utc)
+            lineage = Lineage.of(self.workload).after_rebuild(rebuild.restored.cluster_id, rebuild.old_ids, now)
+            operations.append(setting(annotation_path(LINEAGE), lineage.text()))
         if self.serving and rebuild and rebuild.request and rebuild.restored:
             record = describe_restore(rebuild.request, rebuild.restored.cluster_id)
             revision = session.etcdctl(self.workload, self.serving).revision()

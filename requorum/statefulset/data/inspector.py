@@ -11,18 +11,23 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_loss import KeyLoss
+from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.facts.machine.disk import Room
+from requorum.platforms.patroni.elections import Prospect
 from requorum.problems import Problem
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import RemoteError
 from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.request import Request
 from requorum.salvage.reading.sides import explain_failure, measure_loss
+from requorum.statefulset.access.pod_files import read_certificates
 from requorum.statefulset.access.pods import NotMountedError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.copies import Copies, Directories, fetch_volume, list_volume
+from requorum.statefulset.data.patroni import ask_from, check_runbook
 from requorum.statefulset.data.snapshot import Ingredients, refusing
+from requorum.statefulset.facts.certificates import list_certificate_files
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Listing, Volume
@@ -113,6 +118,12 @@ class VolumeInspector:
                 self._losses[kept, other] = KeyLoss(doubt=explain_failure(error))
         return self._losses[kept, other]
 
+    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
+        refuse_if(check_runbook(decisions))
+        may_show_old_keys = any(replica.is_running for replica in self.survey.replicas.values())
+        elections = ask_from(self._reader(name), decisions)
+        return elections.check(clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
+
     def identify_request(self) -> str:
         checksum = self.given.sha256 if self.given else ""
         if self._request.to_revision:
@@ -155,6 +166,8 @@ class VolumeInspector:
         copy = self._copies.directory / name
         try:
             listing = self._list(name)
+            paths = list_certificate_files(replica.settings, has_peers=len(self.survey.replicas) > 1)
+            certificates = read_certificates(self._reader(name), paths)
             fetch_volume(self._reader(name), listing, copy)
             volume = self._copies.inspect(name)
             if volume.has_writes and volume.damage and replica.is_running:
@@ -169,4 +182,4 @@ class VolumeInspector:
         except RemoteError as error:
             summary = f"Its volume could not be read. {as_sentence(error.found)}"
             return Volume(obstacle=Problem("data-not-read", name, summary, error.advice))
-        return replace(volume, listing=listing)
+        return replace(volume, listing=listing, certificates=certificates)

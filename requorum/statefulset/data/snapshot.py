@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,6 +14,7 @@ from requorum.decisions import UNDECIDED, Decisions
 from requorum.etcd.bump import Bump, decide_bump
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.patroni import PatroniCluster, find_after_replay
 from requorum.etcd.versions import release_of
 from requorum.problems import REBUILD, Evidence, Problem
 from requorum.remote import temp_directory
@@ -25,6 +26,7 @@ from requorum.salvage.paths import PathProvider
 from requorum.salvage.rebuild import clear_alarms, decisions_for, rebuild
 from requorum.salvage.sources import Sources, find_writer
 from requorum.statefulset.data.copies import Copies
+from requorum.statefulset.data.patroni import remove_stale_keys
 from requorum.statefulset.facts.marker import Rebuild, Restored
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.work import Forecast, RefusalError
@@ -61,8 +63,10 @@ class Ingredients:
             return replace(forecast, losses=(*forecast.losses, _STILL_SERVING), needs=forecast.needs | REBUILD)
         return forecast
 
-    def write(self, sandbox: LocalSandbox, forecast: Forecast, path: Path) -> Snapshot:
-        """Write a snapshot without alarms, once the image's etcd has loaded it and accepted a write."""
+    def write(
+        self, sandbox: LocalSandbox, forecast: Forecast, path: Path, patroni: Sequence[PatroniCluster] = ()
+    ) -> Snapshot:
+        """Write a snapshot without alarms or outdated keys of Patroni, once the image's etcd has tried it."""
         with temp_directory() as work, ExitStack() as cleanup:
             if self._as_it_is:
                 database, _ = clear_alarms(self._as_it_is, work)
@@ -75,6 +79,7 @@ class Ingredients:
                 database = made.database
                 if made.chosen.rescue and summarize(made.chosen.rescue).has_list:
                     cleanup.enter_context(listing_beside(path, list_uncertain(made.chosen.rescue)))
+            database = remove_stale_keys(database, patroni, sandbox, work / "patroni")
             used = read_local(database.local_path, read_db()).size
             write_output(replace(database, size=used), path, ())
         return read_file(path, path.name, is_predicted=True)
@@ -122,6 +127,7 @@ class Ingredients:
             highest_revision=max([given.revision, *(volume.highest_revision for volume in self.volumes.values())]),
             is_kubernetes=given.is_kubernetes,
             sha256=given.sha256,
+            patroni=given.patroni,
         )
 
     def _forecast_salvage(self) -> Forecast:
@@ -133,6 +139,8 @@ class Ingredients:
             unrelated = sources.describe_unrelated(chosen)
             chosen = replace(chosen, losses=(*chosen.losses, *unrelated))
             self._require_release(find_writer(chosen, sources.provider))
+            chosen = sources.write_base(chosen)  # Only then does a rescue or a rewind show whose keys it has.
+            patroni = find_after_replay(chosen.base.patroni if chosen.base else (), chosen.entries)
             figures = summarize(chosen.rescue).describe() if chosen.rescue else ()
         # Intact volumes lack only what the others alone had. As on hosts, the confirmation is enough for that.
         is_damaged = any(volume.damage for volume in self.volumes.values())
@@ -148,6 +156,7 @@ class Ingredients:
             needs=decisions_for(chosen) if needs_flags else UNDECIDED,
             highest_revision=max(chosen.revision, sources.highest_revision),
             is_kubernetes=bool(chosen.base and chosen.base.is_kubernetes),
+            patroni=patroni,
         )
 
 

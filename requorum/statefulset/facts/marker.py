@@ -8,6 +8,7 @@ from typing import Literal
 from requorum.statefulset.facts.annotations import Stored, parse_annotation
 from requorum.statefulset.facts.fence import Fence
 from requorum.statefulset.facts.objects import Workload
+from requorum.statefulset.facts.patroni import unpack_clusters
 
 MARKER = "requorum/recovery"
 LAST_RESTORE = "requorum/restored"
@@ -54,6 +55,13 @@ class Rebuild:
     """The UIDs of the maintenance pods that held the members' names when the installation began."""
     restored: Restored | None = None
     """Set before anything is written to a volume."""
+    old_ids: tuple[str, ...] = ()
+    """The IDs of the clusters that it replaces."""
+    patroni: str = ""
+    """Patroni's clusters whose outdated keys are removed, from `pack_clusters`."""
+
+    def __post_init__(self) -> None:
+        unpack_clusters(self.patroni)  # A malformed marker has to fail when it is read.
 
     @property
     def fetched(self) -> tuple[str, ...]:

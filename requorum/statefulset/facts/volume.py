@@ -10,6 +10,7 @@ from requorum.etcd.storage.usage import Usage
 from requorum.etcd.versions import capabilities
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
+from requorum.statefulset.facts.certificates import PodCertificates
 
 
 @dataclass(frozen=True)
@@ -79,6 +80,8 @@ class Volume:
     """The estimated size after a compaction and a defragmentation."""
     alarms: frozenset[str] = frozenset()
     usage: Usage | None = None
+    certificates: PodCertificates | None = None
+    """Those with which the member would start."""
 
     @property
     def highest_revision(self) -> int:

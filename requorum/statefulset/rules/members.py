@@ -18,6 +18,7 @@ from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import LASTING, MOUNT_OBSTACLES, check_dns, find_full_volume, find_pod_cause
+from requorum.statefulset.rules.pod_files import check_certificates
 from requorum.statefulset.rules.traps import check_storage, check_version
 from requorum.statefulset.rules.work import Inspector, refuse_if
 
@@ -41,6 +42,11 @@ def examine_members(
     refuse_if(check_dns(survey), may_pass=True)
 
     volumes = inspector.volumes([replica for replica in replicas if replica.name not in lost])
+    invalid = []
+    for name, volume in volumes.items():
+        if volume.certificates:
+            invalid += check_certificates(name, volume.certificates)
+    refuse_if(invalid)
     causes = []
     for name, volume in volumes.items():
         causes.append(volume.obstacle)

@@ -19,7 +19,9 @@ from requorum.diagnosis.wording import lines, rerun_with
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.state.api import Member, MemberList
 from requorum.problems import Evidence, Problem
+from requorum.statefulset.facts.lineage import list_old_ids
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Rebuild, Replacement
+from requorum.statefulset.facts.patroni import pack_clusters
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
@@ -31,6 +33,7 @@ from requorum.statefulset.rules.members import (
     compare_choices,
     examine_members,
 )
+from requorum.statefulset.rules.pod_files import check_no_open_data
 from requorum.statefulset.rules.repair import check_quota, complete_repair
 from requorum.statefulset.rules.traps import (
     check_scaling,
@@ -53,6 +56,7 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     refuse_if(check_start_without_quorum(survey))
     examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector)
     volumes = examined.volumes
+    refuse_if(check_no_open_data(survey, volumes, decisions))
     discarded = _find_discarded(survey, volumes, decisions, inspector, is_restore=request.startswith(PLAIN_RESTORE))
     sources = {pod: volume for pod, volume in volumes.items() if volume.has_writes and pod not in discarded}
 
@@ -90,6 +94,11 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         losses.append(f"Writes that only {', '.join(discarded)} had are discarded.")
     loss = lines(*losses) or "None. The volumes have no write that the new cluster will lack."
     rebuild = Rebuild(name, pods, tuple(sources), discarded, request, loss)
+    rebuild = replace(rebuild, old_ids=list_old_ids(survey, volumes))
+    if losses and forecast.patroni:
+        prospect = inspector.ask_patroni(forecast.patroni, pods[0], decisions)
+        refuse_if(prospect.problems)
+        rebuild = replace(rebuild, patroni=pack_clusters(prospect.clusters))
     if begun:
         rebuild = replace(rebuild, name=begun.name, restored=begun.restored)
     frees_space = not has_room(forecast.size, survey.replicas[pods[0]].settings.quota)

@@ -8,10 +8,13 @@ from typing import Protocol
 
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.key_loss import KeyLoss
+from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.machine.disk import Room
+from requorum.platforms.patroni.elections import Prospect
 from requorum.problems import Problem
 from requorum.statefulset.facts.marker import Rebuild, Replacement
+from requorum.statefulset.facts.patroni import unpack_clusters
 from requorum.statefulset.facts.survey import Replica
 from requorum.statefulset.facts.volume import Volume
 
@@ -33,6 +36,7 @@ class Forecast:
     is_kubernetes: bool = False
     sha256: str = ""
     """Set for a snapshot that is restored as it is."""
+    patroni: tuple[PatroniCluster, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -84,6 +88,11 @@ class Work:
         return self.rebuild is not None and self.rebuild.stage != "starting"
 
     @property
+    def patroni(self) -> tuple[PatroniCluster, ...]:
+        """Patroni's clusters whose outdated keys the rebuild removes."""
+        return unpack_clusters(self.rebuild.patroni) if self.rebuild else ()
+
+    @property
     def restarted(self) -> tuple[str, ...]:
         """The pods that are deleted or created."""
         return (*self.start, *self.replaced)
@@ -123,6 +132,9 @@ class Inspector(Protocol):
 
     def compare_keys(self, kept: str, other: str) -> KeyLoss:
         """Return what keeping one pod's data loses of another's. Each must serve, or its volume must have been read."""
+
+    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
+        """Return how Patroni's elections would end, as seen from beside a member."""
 
     def identify_request(self) -> str:
         """Return `Rebuild.request`. Raises RefusalError if the snapshot to restore is unusable."""

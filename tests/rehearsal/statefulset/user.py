@@ -115,7 +115,7 @@ class User:
     def assert_nothing_left(self) -> None:
         statefulset = self.etcd.statefulset()
         assert statefulset["spec"] == self.spec
-        annotations = set(statefulset["metadata"].get("annotations", ())) - {"requorum/restored"}
+        annotations = set(statefulset["metadata"].get("annotations", ())) - {"requorum/lineage", "requorum/restored"}
         assert [name for name in annotations if name.startswith("requorum/")] == []
         pods = self.etcd.namespace.pods()
         assert [name for name, pod in pods.items() if "requorum/statefulset" in pod["metadata"]["labels"]] == []

@@ -9,7 +9,9 @@ from typing import Any
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
+from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.facts.machine.disk import Room
+from requorum.platforms.patroni.elections import Elections, Prospect
 from requorum.problems import Problem
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
@@ -58,6 +60,10 @@ class FakeInspector:
         return KeyLoss(
             only_discarded=KeySample(1, [f"/{other}".encode()]), only_kept=KeySample(1, [f"/{kept}".encode()])
         )
+
+    def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
+        assert name in self._read
+        return Elections(name, lambda urls: {}, decisions.accept_failover).check(clusters, may_choose_keys=True)
 
     def identify_request(self) -> str:
         return self.request

@@ -79,7 +79,6 @@ REFUSED = {
     "--ask-become-pass": Request(ask_become_pass=True),
     "--quota": Request(Decisions(quota=4 << 30)),
     "--fence": Request(Decisions(fence=True)),
-    "--accept-failover": Request(Decisions(accept_failover=True)),
     "--accept-difference": Request(Decisions(differences=("v2",))),
     "--undelete": Request(undelete=object()),
 }

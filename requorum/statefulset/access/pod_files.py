@@ -1,0 +1,65 @@
+"""Read what only a member's container shows: its certificates and etcd's open files. No Secret is requested."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from requorum.remote import RemoteError, Result
+from requorum.statefulset.access.etcdctl import NO_SHELL
+from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.shell import PodShell, load_script
+from requorum.statefulset.access.surveyor import Surveyor
+from requorum.statefulset.facts.certificates import PodCertificates, list_certificate_files, parse_certificates
+from requorum.statefulset.facts.objects import Pod
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.threads import read_each
+
+_NEEDS_POD = (
+    "etcd's image has no shell to read the certificates with; "
+    "`requorum recover --preconditions` reads them through temporary pods"
+)
+
+
+def survey_certificates(surveyor: Surveyor, survey: Survey) -> dict[str, PodCertificates]:
+    """Return the certificates of each member whose settings name any."""
+    paths = {}
+    for name, replica in survey.replicas.items():
+        settings = survey.workload.settings(name, replica.pod)
+        if files := list_certificate_files(settings, has_peers=len(survey.replicas) > 1):
+            paths[name] = files
+    return read_each(list(paths), lambda name: _read_in_member(surveyor, survey, survey.replicas[name], paths[name]))
+
+
+def read_certificates(shell: PodShell, paths: Mapping[str, str]) -> PodCertificates:
+    """Return the certificates in one of Requorum's pods, which has the template's mounts. Raises RemoteError."""
+    if not paths:
+        return PodCertificates()
+    return parse_certificates(shell.run("certificates.sh", *paths.values()), paths)
+
+
+def has_deleted_database(kubectl: Kubectl, pod: Pod) -> bool:
+    """Return whether a running etcd is known to use a database that was deleted. That takes a shell."""
+    links = _run_in_member(kubectl, pod, "list the open files", "ls -l /proc/[0-9]*/fd; echo end").stdout
+    return links.endswith("end\n") and "/member/snap/db (deleted)" in links and "/member/snap/db\n" not in links
+
+
+def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths: Mapping[str, str]) -> PodCertificates:
+    if replica.pod is None or not replica.is_running or replica.node_error:
+        return PodCertificates(unread="its container does not run, or cannot be reached")
+    script = load_script("certificates.sh")
+    result = _run_in_member(surveyor.kubectl, replica.pod, "read the certificates", script, *paths.values())
+    if result.exit == 0:
+        return parse_certificates(result.stdout.splitlines(), paths)
+    if NO_SHELL not in result.stderr:
+        return PodCertificates(unread=f"the certificates could not be read: {last_error(result.stderr)}")
+    if surveyor.temporary is None:
+        return PodCertificates(unread=_NEEDS_POD)
+    try:
+        return read_certificates(surveyor.temporary.reader(survey.workload, replica), paths)
+    except RemoteError as error:
+        return PodCertificates(unread=f"no temporary pod could read the certificates: {error.found}")
+
+
+def _run_in_member(kubectl: Kubectl, pod: Pod, purpose: str, script: str, *arguments: str) -> Result:
+    words = ["exec", pod.name, "-c", pod.container["name"], "--", "sh", "-c", script, "requorum", *arguments]
+    return kubectl.attempt(words, host=pod.name, shown=f"kubectl exec {pod.name}: {purpose}")

@@ -1,0 +1,53 @@
+"""Judge a member's certificates, and data that only its running etcd still has."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from datetime import timedelta
+
+from requorum.decisions import Decisions
+from requorum.facts.pki.certificates import NOT_YET_VALID
+from requorum.problems import Evidence, Problem
+from requorum.statefulset.facts.certificates import PodCertificates
+from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.facts.volume import Volume
+
+_RENEW = (
+    "Renew it in the Secret or volume that the pod mounts, and rerun. "
+    "etcd reads a new certificate by itself, but a new CA only when it starts."
+)
+_CHECK_CLOCK = "Correct the clock of the pod's node, or wait until then."
+
+
+def check_certificates(member: str, certificates: PodCertificates, days: int = 0) -> list[Problem]:
+    """Return a problem for each certificate that is not valid now, or expires within `days`."""
+    now = certificates.time
+    problems = certificates.read.check_dates(now, host=member)
+    problems += certificates.read.expiring(now, now + timedelta(days=days), host=member)
+    return [replace(problem, remedy=_CHECK_CLOCK if problem.code == NOT_YET_VALID else _RENEW) for problem in problems]
+
+
+def explain_deleted_database(member: str) -> Problem:
+    summary = "The database that its etcd has open was deleted. The member loses its data at its next restart."
+    remedy = "Do not delete or restart the pod before `requorum backup` has saved the data."
+    return Problem("data-dir-deleted", member, summary, remedy, evidence=Evidence.MISSING_DATA)
+
+
+def check_no_open_data(survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions) -> Iterator[Problem]:
+    """Yield the members that still run on deleted files, and are ahead of every volume. A stop would lose that data."""
+    if decisions.accept_loss:
+        return
+    newest = max([1, *(volume.highest_revision for volume in volumes.values())])
+    for name, volume in volumes.items():
+        status = survey.replicas[name].status
+        if status and status.revision > newest and not volume.has_writes:
+            summary = (
+                f"Its volume has no data, but its etcd still runs with revision {status.revision}, which no volume has."
+            )
+            remedy = (
+                "Do not delete or restart the pod. Save its data with `etcdctl snapshot save`, and copy that file to "
+                "this machine. That needs no quorum, unless you log in with a password. "
+                "Only then rerun with `--restore FILE --accept-loss`."
+            )
+            yield Problem("data-dir-deleted", name, summary, remedy, evidence=Evidence.MISSING_DATA)
