@@ -156,8 +156,8 @@ def ask_for_survivor(
         return Problem("split-history", "", summary, remedy, Decisions(survivor=ordered[-1]), Evidence.CONFLICTING_DATA)
     problem = Problem("split-history", "", summary, f"{remedy} Run one of these:", evidence=Evidence.CONFLICTING_DATA)
     for name in ordered:
-        choice = Decisions(survivor=name)
-        problem = problem.offering(choice, command(invocation.command("recovery", adding=choice)))
+        decision = Decisions(survivor=name)
+        problem = problem.offering(decision, command(invocation.command("recovery", adding=decision)))
     return problem
 
 
