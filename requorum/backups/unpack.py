@@ -25,9 +25,10 @@ from typing import IO, Any
 from requorum import progress
 from requorum.backups.encryption import ZSTD
 from requorum.backups.file_types import DATABASE, format_of
-from requorum.backups.snapshot_file import SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.backups.snapshot_file import SOURCES, FileImage, SnapshotError, damaged, read_file, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.parsing.backup_names import SUMS
 from requorum.parsing.utf8 import printable
@@ -248,7 +249,8 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     """Return the newest data in the archives of one run. Raises SnapshotError, and OSError if `temporary` is full.
 
     The snapshot from the end of the run wins even over a higher revision, which only a removed member can have had.
-    Otherwise the highest revision does. A damaged copy of a member is left out, since that may be why the run was needed.
+    Otherwise the highest revision does, unless the histories differ.
+    A damaged copy of a member is left out, since that may be why the run was needed.
     A damaged snapshot is refused, because older data must not take its place unnoticed.
     """
     usable: list[Snapshot] = []
@@ -265,6 +267,7 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
             raise SnapshotError(replace(error.problem, remedy=remedy) if others else error.problem) from None
         usable.sort(key=lambda one: (one.revision, one.has_checksum, one.consistent_index), reverse=True)
         if len(usable) > 1:
+            _require_one_history(usable[0], usable[1], archives)
             Path(usable.pop().local_path).unlink()
     if not usable:
         raise SnapshotError(replace(skipped[0], summary="\n".join(problem.summary for problem in skipped)))
@@ -273,6 +276,16 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     chosen = f"The newest data in {archives[0].parent} is {Path(newest.label).name}, {why}."
     left_out = (f"{problem.summary} It was left out." for problem in skipped)
     return replace(newest, notes=(chosen, *left_out, *newest.notes))
+
+
+def _require_one_history(one: Snapshot, other: Snapshot, archives: list[Path]) -> None:
+    with open(one.local_path, "rb") as first, open(other.local_path, "rb") as second:
+        relation = relate(State.of(FileImage(first)), State.of(FileImage(second)))
+    if relation is Relation.DIFFERENT:
+        summary = f"{one.label} and {other.label} have different histories, so neither is the newer one."
+        options = [f"--restore {shlex.quote(str(path))}" for path in archives]
+        remedy = "\n".join(["Name the archive whose history you want to keep:", *options])
+        raise SnapshotError(Problem("histories-differ", "", summary, remedy))
 
 
 def read_archive(archive: Path, temporary: Path) -> Snapshot:

@@ -82,11 +82,12 @@ def run(args: argparse.Namespace) -> int:
     from requorum.procedures.restore.salvage.history import read_history, read_local_history
     from requorum.remote import RemoteError
     from requorum.salvage.advice import RECOVERY
+    from requorum.salvage.choice import choose_history
     from requorum.salvage.inputs import open_inputs
 
     snapshot = str(args.restore or "")
     invocation.remember(replace(invocation.current(), restore=snapshot, identities=tuple(map(str, identities))))
-    advice = RECOVERY if inventory else advice_for(args.paths, _unused_name(), identities)
+    advice = RECOVERY
     signals.install_handlers()
     try:
         with ProgressDisplay(sys.stderr).running():
@@ -95,7 +96,10 @@ def run(args: argparse.Namespace) -> int:
                 history = read_history(inventory.with_identities(identities), reports, snapshot)
             else:
                 with open_inputs(args.paths, identities) as inputs:
-                    history = read_local_history(inputs, advice)
+                    choice = choose_history(inputs, "", None)
+                    advice = advice_for(args.paths, _unused_name(), identities, preferred=choice.preferred)
+                    history = read_local_history(choice.inputs, advice)
+                    history = replace(history, skipped=[*history.skipped, *choice.left_out, *choice.notes])
     except SnapshotError as error:
         refuse(args.document, _NOT_SHOWN, [error.problem])
         return USAGE_ERROR

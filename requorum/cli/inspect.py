@@ -66,23 +66,24 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
     from requorum.salvage.inputs import open_inputs
     from requorum.salvage.inspection import output
     from requorum.salvage.inspection.comparison import compare
+    from requorum.salvage.inspection.histories import Histories
     from requorum.salvage.inspection.member import inspect_input
 
     with open_inputs(paths, identities) as sources, ExitStack() as files:
         for source in sources:  # also after an error, which a changing file explains better
             files.callback(source.require_unchanged)
         found = [inspect_input(source, files, with_usage=True) for source in sources]
-        comparison = compare(found)
+        comparison = compare(Histories(found))
         is_asked, sentences, rescue = any(one.may_have_lost_keys and one.damage for one in found), list[str](), None
-        if comparison.is_shared is not False and (is_asked or any(one.database.damage for one in found)):
+        if not comparison.needs_choice and (is_asked or any(one.database.damage for one in found)):
             from requorum.salvage.inspection.prediction import predict_rescue
 
-            sentences, rescue = predict_rescue(sources, is_asked=is_asked)
+            sentences, rescue = predict_rescue(comparison.choices[0].inputs, is_asked=is_asked)
         advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
         rows.append(("warning", output.warn_of_divergence(found)))
         rows += [("next", advice), ("", [f"  {one}" for one in commands])]
-        if comparison.is_shared is not False:
+        if not comparison.needs_choice:
             for step in output.advise_on_quota(found, comparison):
                 rows += [("", step.text), ("", [f"  {command}" for command in step.commands])]
                 commands += step.commands

@@ -7,7 +7,7 @@ import os
 import re
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -48,7 +48,7 @@ def add_arguments(parser: Parser) -> None:
     add("-o", "--output", required=True, metavar="FILE", type=path_argument, help="the snapshot; it must not exist")
     add("--to-revision", metavar="N|latest", type=_revision, help="stop at this revision (default: latest)")
     parser.add_options("rescue")
-    add("--prefer", metavar="PATH", default="", type=_label, help="break a tie between members with this one")
+    add("--prefer", metavar="PATH", default="", type=_label, help="keep this input if histories or keys differ")
     add("--accept-loss", action="store_true", help="write the snapshot even if it may lack writes")
     parser.add_options("accept-no-auth")
     add("--etcd", metavar="PROGRAM", type=os.path.expanduser, help="replay and try with this etcd (default: from PATH)")
@@ -70,11 +70,14 @@ def _revision(text: str) -> int | None:
 
 def run(args: argparse.Namespace) -> int:
     from contextlib import ExitStack
+    from functools import partial
 
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.backups.snapshot_file import SnapshotError
+    from requorum.etcd.snapshot import RESCUE
     from requorum.plugin import signals
     from requorum.remote import RemoteError, temp_directory
+    from requorum.salvage.choice import choose_history
     from requorum.salvage.inputs import open_inputs
     from requorum.salvage.last_resort import list_uncertain, summarize
     from requorum.salvage.local_etcd import find_etcd
@@ -90,6 +93,7 @@ def run(args: argparse.Namespace) -> int:
     etcd = find_etcd(args.etcd or "etcd", advice)
     if args.etcd is not None and not (args.etcd and etcd):
         args.parser.error(f"--etcd: {args.etcd!r} is not an etcd program that runs on this machine.")
+    version = etcd.version if etcd else ""
     has_begun = False
     try:
         check_output(args.output)
@@ -100,9 +104,13 @@ def run(args: argparse.Namespace) -> int:
             if args.prefer and args.prefer not in labels:
                 args.parser.error(f"--prefer: expected one of {invocation.join(labels)}, found {args.prefer!r}.")
             has_begun, into = True, cleanup.enter_context(temp_directory())
-            sources = cleanup.enter_context(open_sources(inputs, advice, etcd.version if etcd else "", args.prefer))
+            command_for = partial(advice.keeping, revision=RESCUE if args.rescue else args.to_revision)
+            choice = choose_history(inputs, args.prefer, command_for)
+            sources = cleanup.enter_context(open_sources(choice.inputs, advice, version, args.prefer))
             made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
-            chosen, listing, notes = made.chosen, None, describe_inputs(inputs, sources)
+            chosen = replace(made.chosen, losses=(*made.chosen.losses, *choice.left_out))
+            notes = [*describe_inputs(inputs, sources), *choice.notes]
+            listing = None
             if chosen.rescue and summarize(chosen.rescue).has_list:
                 listing = cleanup.enter_context(listing_beside(args.output, list_uncertain(chosen.rescue)))
             args.document["sha256"] = write_output(made.database, args.output, inputs)
@@ -119,7 +127,8 @@ def run(args: argparse.Namespace) -> int:
         warn("next", error.advice)
         return FAILED
     args.document["uncertain_file"] = str(listing.absolute()) if listing else ""
-    _report(args, made, etcd.version if etcd else "", sources.highest_revision, notes)
+    highest = max(sources.highest_revision, choice.highest_revision)
+    _report(args, replace(made, chosen=chosen), version, highest, notes)
     return 0
 
 
@@ -186,7 +195,10 @@ def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest:
         ("WAL", f"  {chosen.wal_label or 'Nothing had to be replayed.'}"),
         *([("rescue", "\n".join(rescued.describe()))] if rescued else []),
         *([("uncertain", f"  {listing}")] if listing else []),
-        ("loss", "\n".join(chosen.losses) or "None. The snapshot has every write that these files record."),
+        (
+            "loss",
+            "\n".join(chosen.losses) or "None. The snapshot has every write that these files record of its history.",
+        ),
         ("trial", _describe_trial(made, etcd_version)),
         *(("note", text) for text in warnings),
         ("next", "\n".join(steps)),

@@ -25,7 +25,7 @@ class Advice:
         adding = Decisions(accept_loss=accept_loss)
         return invocation.command("recovery", restore=restore, to_revision=str(revision or ""), adding=adding)
 
-    def keeping(self, member: str, revision: int | None) -> str:
+    def keeping(self, member: str, revision: int | str | None) -> str:
         return invocation.command("recovery", adding=Decisions(survivor=member))
 
 
@@ -46,7 +46,7 @@ class PathAdvice(Advice):
         options += ["--accept-loss"] * accept_loss
         return invocation.subcommand(invocation.join(["salvage", *self._arguments, *options]))
 
-    def keeping(self, member: str, revision: int | None) -> str:
+    def keeping(self, member: str, revision: int | str | None) -> str:
         return f"{self.command(revision)} {shlex.quote(f'--prefer={member}')}"
 
 

@@ -29,12 +29,18 @@ class Member:
     is_forced: bool = False
     is_copy: bool = False
     """It stands for a database without a WAL that the user has named, which may be from before a restore."""
+    is_before_restore: bool = False
+    """It stands for such a database from before a restore, whose Raft index therefore means nothing."""
     is_snapshot: bool = False
     """It stands for a snapshot or a backup that the user has named."""
     cluster_version: str = ""
     """The version that its files record, such as 3.5.0; empty if it is unknown."""
     has_crashed: bool = False
     """etcd crashes on its files although they look intact. Any other base is then preferred."""
+
+    @property
+    def is_recovered(self) -> bool:
+        return self.is_restored or self.is_forced
 
 
 @dataclass(eq=False)
@@ -56,6 +62,8 @@ class Base:
     """What was damaged outside its records, in sentences. `snapshot` is then a new file with the same records."""
     is_outvoted: bool = False
     """Other members contradict its keys, so not even a rescue uses it."""
+    is_stranger: bool = False
+    """The operator has chosen another history, so its revision says nothing about the result."""
     compacted: int = 0
     """The revision of its last compaction; 0 if there was none, or if that is unknown."""
 
@@ -70,8 +78,14 @@ class Base:
         )
 
     def precedes_restore_of(self, other: Base) -> bool:
-        """Return whether this is a named copy with a higher index but a lower revision. A restore resets the index."""
+        """Return whether this is a named copy that is older than another base, whatever their Raft indexes are."""
+        if self.is_before_restore and not other.is_before_restore:
+            return True
         return bool(self.owner and self.owner.is_copy) and self.index > other.index and self.revision < other.revision
+
+    @property
+    def is_before_restore(self) -> bool:
+        return self.owner is not None and self.owner.is_before_restore
 
     @property
     def is_in_use(self) -> bool:
@@ -120,10 +134,6 @@ class Bases(ABC):
     def file_of(self, base: Base) -> Path:
         """Return a verified base, or one of `own` even if it is damaged, as a local file."""
         return Path(base.snapshot.local_path) if base.snapshot else self._own_file(base)
-
-    def has_diverged(self, base: Base, snapshot: Snapshot) -> bool:
-        """Return whether a base without a WAL is known to have other writes than a snapshot at the same revision."""
-        return False
 
     @abstractmethod
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:

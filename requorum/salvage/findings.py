@@ -25,8 +25,13 @@ def describe_losses(
     own: Sequence[Base],
     members: Sequence[Member],
     memberships: Sequence[Voters],
+    *,
+    is_in_log: bool,
 ) -> Iterator[str]:
-    """Yield a sentence for each kind of write that a replay up to a revision does or may leave out."""
+    """Yield a sentence for each kind of write that a replay up to a revision does or may leave out.
+
+    A restore begins the Raft indexes again. They therefore bound the loss only if the result `is_in_log`.
+    """
     last = reach.timeline.last_revision
     if revision < last:
         yield f"The writes of {_span('revision', 'revisions', revision + 1, last)} are discarded."
@@ -35,14 +40,21 @@ def describe_losses(
         return
     for wal in log.strangers:
         yield f"The WAL {wal.label} belongs to another history. Its writes are discarded."
-    if log.last_index > reach.last_index:
+    if log.last_index > reach.last_index and not is_in_log:
+        yield (
+            f"The WAL, which ends at entry {log.last_index}, is not known to continue this data and cannot be replayed. "
+            "An unknown number of writes is lost."
+        )
+    elif log.last_index > reach.last_index:
         missing = _span("entry", "entries", reach.last_index + 1, log.last_index)
         count = log.last_index - reach.last_index
         yield f"WAL {missing} cannot be replayed. This loses up to {count:,} of the writes after revision {last}."
     if any(one.is_serving for one in members):
         yield "The cluster still accepts writes. Any that it accepts from now on are discarded."
         return
-    newest = max(own, key=lambda base: base.revision, default=reach.base)
+    strangers = {wal.member for wal in log.strangers}
+    related = [base for base in own if base.owner not in strangers and not base.is_stranger]
+    newest = max(related, key=lambda base: base.revision, default=reach.base)
     if newest.revision > last:
         yield (
             f"{newest.source} had reached revision {newest.revision}, but cannot be used. "

@@ -43,6 +43,13 @@ class Input:
     folders: dict[str, str] = field(default_factory=dict, compare=False)
     """How messages refer to `snap` and `wal`, whose files may have been unpacked to a temporary place."""
     stamps: dict[Path, Stamp] = field(default_factory=dict, compare=False, repr=False)
+    is_before_restore: bool = False
+    """Another input continues its writes, in a cluster that was restored since."""
+
+    @property
+    def modified(self) -> int:
+        """When its files, or the archive that has them, were last written, in nanoseconds; 0 if that is unknown."""
+        return max((stamp[-1] for stamp in self.stamps.values() if stamp), default=0)
 
     def require_unchanged(self) -> None:
         """Raise SnapshotError if the files have changed since they were found, or if etcd is using them."""

@@ -11,10 +11,9 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
-from requorum.backups.snapshot_file import FileImage, read_local, unreadable
+from requorum.backups.snapshot_file import read_local, unreadable
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import raft_snapshot
-from requorum.etcd.storage.ancestry import have_common_record
 from requorum.etcd.storage.backend import Db, read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content
@@ -38,6 +37,7 @@ class PathProvider:
             Member(
                 one.label,
                 is_copy=one.wal_dir is None,
+                is_before_restore=one.is_before_restore,
                 is_snapshot=one.kind in ("snapshot", "backup"),
                 cluster_version=_read_cluster_version(one),
             ): one
@@ -86,17 +86,6 @@ class _PathBases(Bases):
                 except OSError as error:
                     raise unreadable(label, error) from None
         return found
-
-    def has_diverged(self, base: Base, snapshot: Snapshot) -> bool:
-        if base.fault or not (base.owner and base.owner.is_copy):
-            return False
-        with (
-            suppress(DataError, OSError),
-            self._paths[base.source].open("rb") as one,
-            open(snapshot.local_path, "rb") as other,
-        ):
-            return have_common_record(FileImage(one), FileImage(other)) is False
-        return False
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         with suppress(DataError, OSError):

@@ -127,6 +127,7 @@ class Sources:
         for base in self._bases.own:
             self._bases.file_of(base)  # before the WAL, which then has what a running etcd wrote during the copy
         log = self._wals.read()
+        self._vote.require_one_history(RESCUE)
         differing = self._vote.hold()
         found = last_resort.plan_from(self.provider, [self._given] if self._given else self._backups(log))
         revision, index = found.revision, found.last_index
@@ -136,6 +137,9 @@ class Sources:
         )
         notes = [*findings.describe_damage(log, self._known(), {}), *found.notes, *self._describe_unread()]
         tie = [f"{differing.describe()} No majority decides."] if differing and not differing.outvoted else []
+        owner = next((base.owner for base in self._bases.own if base.source == found.used[0]), None)
+        entries = Stretch(holders=frozenset({found.wal_label} - {""}))
+        reach = Reach(Base(index=index, owner=owner), entries, timeline)
         return Replay(
             base=None,
             wal_label=found.wal_label,
@@ -145,7 +149,7 @@ class Sources:
             last_term=found.last_term,
             revision=revision,
             key_count=found.key_count,
-            losses=(*found.losses, *tie, *self._losses(Reach(Base(index=index), Stretch(), timeline), revision, log)),
+            losses=(*found.losses, *tie, *self._losses(reach, revision, log)),
             notes=tuple(notes),
             rescue=found,
         )
@@ -217,6 +221,7 @@ class Sources:
         if target is None and self._given is None:
             self._require_member_data()
         if self._given is None:
+            self._vote.require_one_history(target)
             self._vote.require_majority(target)
         try:
             chosen = self._choose(target)
@@ -240,7 +245,7 @@ class Sources:
         return findings.describe_damage(log, self._known(), self._linker.mismatches) + strangers
 
     def describe_unrelated(self, chosen: Replay) -> list[str]:
-        """Return a sentence for each member's database whose members, position or writes do not fit a replay."""
+        """Return a sentence for each member's database whose members do not fit a replay."""
         if chosen.rescue:
             unused = (base for base in _usable(self._bases.own) if base.source not in chosen.rescue.used)
             return [
@@ -251,12 +256,7 @@ class Sources:
         )
 
         def is_unrelated(base: Base) -> bool:
-            if base.member_ids and ids.isdisjoint(base.member_ids):
-                return True
-            used = chosen.base
-            return used is not None and (
-                base.precedes_restore_of(Base.of(used)) or self._bases.has_diverged(base, used)
-            )
+            return bool(base.member_ids) and ids.isdisjoint(base.member_ids) and not base.is_before_restore
 
         return [
             f"{base.source} is from another cluster, or a restore lies between the two. Its data is not used."
@@ -377,7 +377,7 @@ class Sources:
     def _pairs(self, log: ClusterLog, bases: Sequence[Base]) -> Iterator[tuple[Base, Stretch]]:
         """Yield the bases with the stretches that may continue them, best first. A member's database may stand alone."""
         newest = sorted(bases, key=lambda base: (not (base.owner and base.owner.has_crashed), base.index), reverse=True)
-        at_rest = [base for base in newest if not base.is_in_use]
+        at_rest = [base for base in newest if not (base.is_in_use or base.is_before_restore)]
         pairs = [(base, one) for one in log.current for base in at_rest if may_continue(base, one)]
         strangers = {wal.member.name for wal in log.strangers}
         alone = [base for base in newest if base.owner and base.owner.name not in strangers and base.revision > 1]
@@ -461,7 +461,16 @@ class Sources:
 
     def _losses(self, reach: Reach, revision: int, log: ClusterLog) -> tuple[str, ...]:
         memberships = self.provider.find_voters(log)
-        return tuple(findings.describe_losses(reach, revision, log, self._bases.own, self._members, memberships))
+        is_in_log = self._is_in_log(reach, log)
+        own = self._bases.own
+        losses = findings.describe_losses(reach, revision, log, own, self._members, memberships, is_in_log=is_in_log)
+        return (*losses, *self._vote.discarded)
+
+    def _is_in_log(self, reach: Reach, log: ClusterLog) -> bool:
+        """Return whether a result is known to be a state of the members' log, so that their indexes can be compared."""
+        if reach.entries.holders:
+            return True
+        return reach.base not in self._linker.mismatches and any(wal.member == reach.base.owner for wal in log.members)
 
     def _replay(self, reach: Reach, revision: int, log: ClusterLog) -> Replay:
         timeline, base = reach.timeline, reach.base

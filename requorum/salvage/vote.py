@@ -1,16 +1,19 @@
-"""Keep a salvage from using a database whose keys the other members contradict."""
+"""Keep a salvage from using a database whose keys the other members contradict, or from choosing between histories."""
 
 from __future__ import annotations
 
 from contextlib import ExitStack, suppress
+from itertools import combinations
 
 from requorum.backups.snapshot_file import FileImage, SnapshotError, unreadable
 from requorum.diagnosis.wording import command, lines
-from requorum.etcd.storage.ancestry import have_common_record, is_produced_by
+from requorum.etcd.storage.ancestry import is_produced_by
+from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
 from requorum.salvage.agreement import Copy, Disagreement, compare_keys
 from requorum.salvage.bases import Base, Member
+from requorum.salvage.choice import SEVERAL_HISTORIES
 from requorum.salvage.provider import Provider
 from requorum.salvage.reach import may_continue
 
@@ -21,6 +24,49 @@ class Vote:
     def __init__(self, provider: Provider) -> None:
         self._provider = provider
         self._result: Disagreement | None = None
+        self.discarded: list[str] = []
+        """A sentence for each database that `require_one_history` has left out."""
+
+    def require_one_history(self, target: int | str | None) -> None:
+        """Refuse if the members have several histories, unless the operator or a recovery has chosen one."""
+        if len(self._provider.members) < 2 or any(member.is_serving for member in self._provider.members):
+            return
+        try:
+            conflicts = self._find_conflicts()
+        except OSError as error:
+            raise unreadable(str(error.filename or "A database"), error) from None
+        involved = [member for member in self._provider.members if any(member in pair for pair in conflicts)]
+        kept = {member for member in involved if member.name == self._provider.preferred}
+        kept = kept or {member for member in involved if member.is_recovered}
+        losers = {member for pair in conflicts if pair & kept for member in pair - kept}
+        if not all(pair & losers for pair in conflicts):
+            choices = (command(self._provider.advice.keeping(member.name, target)) for member in involved)
+            remedy = lines("To keep the history of one member, run its command:", *choices)
+            raise SnapshotError(Problem("histories-differ", "", SEVERAL_HISTORIES, remedy), offers_command=True)
+        self._provider.wals.strangers |= losers
+        for base in self._provider.bases.own:
+            if base.owner in losers and not base.is_stranger:
+                base.is_stranger = True
+                base.is_outvoted = True
+                base.fault = base.fault or f"{base.source} is not used."
+                self.discarded.append(f"{base.source} belongs to another history. Its writes are discarded.")
+
+    def _find_conflicts(self) -> list[set[Member]]:
+        """Return the pairs of members whose WALs or, without those, whose databases are of different histories."""
+        bases = self._newest_intact()
+        log = self._provider.wals.read()
+        conflicts = [{ours.member, theirs.member} for ours in log.members for theirs in log.strangers]
+        with_wal = {wal.member for wal in (*log.members, *log.strangers)}
+        states = {}
+        with ExitStack() as files:
+            for member, base in bases.items():
+                if not member.is_copy:  # The histories of named copies are compared before a salvage begins.
+                    file = files.enter_context(self._provider.bases.file_of(base).open("rb"))
+                    states[member] = State.of(FileImage(file))
+            for one, other in combinations(states, 2):
+                if not {one, other} <= with_wal and relate(states[one], states[other]) is Relation.DIFFERENT:
+                    conflicts.append({one, other})
+        return conflicts
 
     def hold(self) -> Disagreement:
         """Return the keys that differ, and mark the outvoted databases as unusable."""
@@ -80,7 +126,9 @@ class Vote:
 
                 def are_related(one: Copy, other: Copy) -> bool:
                     share_wal = copies[one] in ids and copies[other] in ids
-                    return share_wal or bool(have_common_record(one.image, other.image))
+                    if share_wal:
+                        return True
+                    return relate(State.of(one.image), State.of(other.image)) in (Relation.SAME, Relation.RELATED)
 
                 preferred = next((one for one in copies if copies[one].name == self._provider.preferred), None)
                 return compare_keys(list(copies), are_related, preferred)

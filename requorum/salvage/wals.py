@@ -67,8 +67,12 @@ class ClusterLog:
 
 
 class Wals(ABC):
-    def __init__(self, members: Sequence[Member]) -> None:
+    def __init__(self, members: Sequence[Member], preferred: str = "") -> None:
+        """If the WALs contradict each other and no member serves, the history of the `preferred` member is current."""
         self._members = members
+        self._preferred = preferred
+        self.strangers: set[Member] = set()
+        """The members whose history was not chosen."""
 
     def read(self, since: float = 0, *, with_old: bool = False) -> ClusterLog:
         """Return the log from at least one segment before an index on. Raises SnapshotError and LocalDiskFullError."""
@@ -77,9 +81,9 @@ class Wals(ABC):
             list(pool.map(lambda wal: self._fetch(wal, since), wals))
         wals = [wal for wal in wals if not _is_unwritten(wal.remains) and self._is_of_this_cluster(wal)]
         log = ClusterLog()
-        for wal in sorted((wal for wal in wals if wal.is_current), key=_authority, reverse=True):
+        for wal in sorted((wal for wal in wals if wal.is_current), key=self._authority, reverse=True):
             is_stranger = any(_contradict(wal.remains, other.remains) for other in log.members)
-            (log.strangers if is_stranger else log.members).append(wal)
+            (log.strangers if is_stranger or wal.member in self.strangers else log.members).append(wal)
         for stretch in _latest_first(log.members):
             if not _absorb(log.current, stretch):
                 log.current.append(stretch)
@@ -100,6 +104,12 @@ class Wals(ABC):
     @abstractmethod
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
         """Return the names and contents of the newest `count` segments, in order."""
+
+    def _authority(self, wal: Wal) -> tuple[bool, bool, bool, tuple[int, int]]:
+        """Order WALs that may contradict each other. A cluster that Requorum restored or forced has replaced the other."""
+        member = wal.member
+        position = max(map(_position, wal.remains.stretches), default=(0, 0))
+        return member.is_serving, member.name == self._preferred, member.is_recovered, position
 
     def _is_of_this_cluster(self, wal: Wal) -> bool:
         return True
@@ -131,12 +141,6 @@ def _is_unwritten(remains: Remains) -> bool:
 def _position(stretch: Stretch) -> tuple[int, int]:
     """Return the term and index of the last entry, by which Raft orders logs."""
     return stretch.term_at(stretch.last), stretch.last
-
-
-def _authority(wal: Wal) -> tuple[bool, bool, tuple[int, int]]:
-    """Order WALs that may contradict each other. A cluster that Requorum restored or forced has replaced the other."""
-    is_recovered = wal.member.is_restored or wal.member.is_forced
-    return wal.member.is_serving, is_recovered, max(map(_position, wal.remains.stretches), default=(0, 0))
 
 
 def _contradict(one: Remains, other: Remains) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 from requorum.backups.database_file import inspect_database
 from requorum.backups.key_store import SnapshotStore
 from requorum.backups.snapshot_file import FileImage, SnapshotError, read_file
-from requorum.etcd.storage import ancestry, backend, raft_snapshot
+from requorum.etcd.storage import ancestry, backend, descent, raft_snapshot
 from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.data_dir import inspect_data
@@ -83,7 +83,7 @@ def read_database(data: bytes) -> bool:
             lambda: predict(image, pending, pending[-1].index, VERSION),
             lambda: read_digests(image, (), VERSION),
             lambda: group_deletions(read_timeline(image, (), with_past=True)),
-            lambda: ancestry.have_common_record(image, DATABASE),
+            lambda: descent.relate(descent.State.of(image), descent.State.of(DATABASE)),
         )
 
 

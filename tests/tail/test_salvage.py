@@ -232,8 +232,9 @@ def test_snapshots_of_two_histories_with_the_same_members(home: Home, tmp_path: 
             member.kill()
         shutil.rmtree(member.data)
         os.chown(home.path / f"{name}.db", NOBODY, NOBODY)
-    assert "short.db is from another cluster" in home.run("salvage long.db short.db -o two.db")["message"]
-    found = home.run("salvage long.db high.db -o two.db --accept-loss")
+    for other in ("short.db", "high.db"):
+        assert home.run(f"salvage long.db {other} -o two.db --accept-loss")["codes"] == ["histories-differ"]
+    found = home.run("salvage long.db high.db -o two.db --prefer high.db")
     assert (found["base"], len(found["losses"])) == ("high.db", 1)
     assert home.run("salvage old.db data -o one.db")["losses"] == []
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from requorum.etcd.bump import MARGIN
-from requorum.etcd.storage.backend import read_db, read_image, read_record, revision_of, serve_image
+from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.requests import Compact, Put, Request, Txn, possible_writes, read_request
 from requorum.etcd.storage.trace import Trace
@@ -63,22 +63,3 @@ def has_bumped_request(entries: Iterable[Entry], expected: int) -> bool:
 
 def _requests(entries: Iterable[Entry]) -> Iterator[Request]:
     return (read_request(entry.data) for entry in entries if not entry.type)
-
-
-def have_common_record(one: Image, other: Image) -> bool | None:
-    """Return whether the older of two databases has the newer one's last record up to its own revision.
-
-    If only some of its bytes differ, they may be damaged, so the record before it decides.
-    Return None if a compaction may have removed it. Raises DataError.
-    """
-    summaries = [(serve_image(read_db(), image), image) for image in (one, other)]
-    (db, older), (_, newer) = sorted(summaries, key=lambda pair: pair[0].revision)
-    record = serve_image(read_record((db.revision + 1).to_bytes(8, "big")), newer)
-    if record is None:
-        return None
-    own = serve_image(read_record(record[1]), older)
-    may_be_compacted = (not own or own[1] != record[1]) and revision_of(record[1])[0] <= db.compact_revision
-    if may_be_compacted or not own or own == record or (own[1], len(own[2])) != (record[1], len(record[2])):
-        return None if may_be_compacted else record == own
-    before = [serve_image(read_record(record[1][:8]), image) for image in (older, newer)]
-    return before[0] is not None and before[0] == before[1]

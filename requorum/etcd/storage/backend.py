@@ -126,6 +126,24 @@ def read_record(up_to: bytes) -> Generator[list[Range], list[bytes], Item | None
     return (yield from reader.last_up_to(up_to, buckets[b"key"])) if b"key" in buckets else None
 
 
+def read_records(revision: int, leaves: int = 2) -> Generator[list[Range], list[bytes], list[Item]]:
+    """Read the last key-value records up to a revision, in order, from so many leaves. The protocol is that of `read_db`."""
+    [head] = yield [(0, HEAD)]
+    reader = Reader(head)
+    buckets = yield from find_remote_buckets(reader)
+    records: list[Item] = []
+    up_to = revision.to_bytes(8, "big") + b"\xff"
+    for _ in range(leaves if b"key" in buckets else 0):
+        earlier = yield from reader.leaf_up_to(up_to, buckets[b"key"])
+        if not earlier:
+            break
+        records = earlier + records
+        first = earlier[0][1]
+        revision_of(first)  # raises unless the name has the layout of a revision
+        up_to = (int.from_bytes(first[:17], "big") - 1).to_bytes(17, "big") + b"\xff"
+    return records
+
+
 def locate_compaction_marks() -> Generator[list[Range], list[bytes], tuple[int, ...]]:
     """Read the offsets of the two revisions that record the last compaction. The protocol is that of `read_db`.
 

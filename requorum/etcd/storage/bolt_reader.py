@@ -56,9 +56,12 @@ class Reader:
 
     def last_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
         """Read the last item of a bucket whose key is at most `key`; None if there is none."""
+        return max((yield from self.leaf_up_to(key, one)), key=lambda item: item[1], default=None)
+
+    def leaf_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], list[Item]]:
+        """Read the items up to `key` of the leaf in which it belongs."""
         leaf = yield from self._leaf_of(key, one)
-        items = leaf.items() if leaf else []
-        return max((item for item in items if item[1] <= key), key=lambda item: item[1], default=None)
+        return [item for item in leaf.items() if item[1] <= key] if leaf else []
 
     def locate(self, name: bytes, key: bytes) -> Generator[list[Range], list[bytes], tuple[int, bytes] | None]:
         """Read the offset in the file of a key's value in the bucket `name`, and the value; None if either is missing."""

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import posixpath
+from collections.abc import Generator
 from dataclasses import replace
+from functools import cache
 
 from requorum.backups.snapshot_file import read_local
 from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import read_record
+from requorum.etcd.storage.backend import Value, read_db, read_record, read_records
+from requorum.etcd.storage.bolt_reader import Range
+from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import has_v2_data
 from requorum.facts.host import HostFacts
@@ -30,10 +35,30 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
         facts = replace(facts, has_v2_data=facts.enables_v2 and _has_v2_data(remote, facts))
         if snapshot.replayed or data.db is None or not 1 < data.db.revision <= snapshot.revision:
             return facts
-        below = (data.db.revision + 1).to_bytes(8, "big")
-        return replace(facts, matches_snapshot=has_record(remote, facts.conf.snap_dir, snapshot, below))
+        return replace(facts, matches_snapshot=_is_continued_by(snapshot, remote, facts.conf.snap_dir))
 
     return {**survey, **{facts.name: facts for facts in map_concurrently(read, reached_hosts(survey))}}
+
+
+def read_state(remote: Remote | None, path: str) -> State:
+    """Summarize a database on a host, or on the control node. Its records are read on demand. Raises DataError."""
+    directory, name = posixpath.split(path)
+
+    def read(reader: Generator[list[Range], list[bytes], Value]) -> Value:
+        try:
+            return read_database(remote, directory, reader, name) if remote else read_local(path, reader)
+        except (RemoteError, OSError) as error:
+            raise DataError(f"{path} cannot be read: {error}") from None
+
+    return State(read(read_db()), cache(lambda revision: read(read_records(revision))))
+
+
+def _is_continued_by(snapshot: Snapshot, remote: Remote, snap: str) -> bool:
+    """Return whether a snapshot is shown to have every write of the database in `snap`, which is not ahead of it."""
+    try:
+        return relate(read_state(remote, f"{snap}/db"), read_state(None, snapshot.local_path)) is Relation.SAME
+    except DataError:
+        return False
 
 
 def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
@@ -44,10 +69,10 @@ def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
         return True
 
 
-def has_record(remote: Remote, snap: str, snapshot: Snapshot, below: bytes) -> bool:
-    """Return whether the database in `snap` has the snapshot's newest record below a key; False if that is unknown."""
+def has_newest_record(remote: Remote, snap: str, snapshot: Snapshot) -> bool:
+    """Return whether the database in `snap` has the snapshot's newest record; False if that is unknown."""
     try:
-        record = read_local(snapshot.local_path, read_record(below))
+        record = read_local(snapshot.local_path, read_record(b"\xff"))
         return record is not None and record == read_database(remote, snap, read_record(record[1]))
     except (DataError, RemoteError, OSError):
         return False

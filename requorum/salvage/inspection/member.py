@@ -32,7 +32,7 @@ _USUAL_RELEASE, _LATEST_PATCH = "3.5", 999
 """A database records only the minor release of etcd, and a WAL not even that."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Inspection:
     source: Input
     database: Database
@@ -57,6 +57,11 @@ class Inspection:
     @property
     def revision(self) -> int | None:
         return self.database.summary.revision if self.database.summary else None
+
+    @property
+    def highest_revision(self) -> int:
+        """The revision that the database reaches if every later write in the WAL succeeds."""
+        return (self.revision or 0) + (self.unapplied_writes or 0)
 
     @property
     def applied(self) -> int:

@@ -40,7 +40,7 @@ class Step(NamedTuple):
 def describe(inputs: Sequence[Inspection], comparison: Comparison, advice: Sequence[Row]) -> str:
     """Return one screen: the newest input in detail, and a line for each if there are several."""
     rows: list[Row] = []
-    if comparison.is_shared is not False:
+    if not comparison.needs_choice:
         rows += _contents(_choose_shown(inputs, comparison), is_alone=len(inputs) == 1)
     if len(inputs) > 1:
         rows += _overview(inputs, comparison)
@@ -77,44 +77,41 @@ def conclude(inputs: Sequence[Inspection]) -> str:
 def advise(
     inputs: Sequence[Inspection], comparison: Comparison, identities: Sequence[str], *, can_rescue: bool = False
 ) -> tuple[str, list[str]]:
-    def salvage(group: Sequence[Inspection], *more: str) -> str:
-        # A path that also contains another history is replaced by the members in it.
-        others = {one.source.given for one in inputs if not any(one is own for own in group)}
-        paths = dict.fromkeys(one.source.place if one.source.given in others else one.source.given for one in group)
+    def salvage(*more: str) -> str:
+        paths = dict.fromkeys(one.source.given for one in inputs)
         keys = identity_arguments(identities)
         return invocation.subcommand(
             invocation.join(["salvage", *map(_argument, paths), *more, *keys, "-o", _unused_name()])
         )
 
-    if comparison.is_shared is False:
-        is_packed = any(one.source.given.is_file() and one.source.given != one.source.place for one in inputs)
-        text = "Choose the history to keep, and make a snapshot of it:"
-        commands = list(map(salvage, comparison.histories))
-        return "If an archive has several histories, unpack it first. " * is_packed + text, commands
+    if comparison.needs_choice:
+        labels = [history.newest.source.label for history in comparison.choices if history.has_database]
+        commands = [salvage(f"--prefer={label}") for label in labels]
+        return "Choose the history to keep, and make a snapshot of it:", commands
     if (found := comparison.disagreement) and not found.outvoted:
-        commands = [salvage(inputs, f"--prefer={label}") for label in found.involved]
+        commands = [salvage(f"--prefer={label}") for label in found.involved]
         return "Choose whose keys to keep, and make a snapshot:", commands
     if can_rescue:
         flags = ["--rescue"] * any(one.may_have_lost_keys and one.damage for one in inputs)
-        return "Rescue the keys. Add any other members' data and backups that you have:", [salvage(inputs, *flags)]
+        return "Rescue the keys. Add any other members' data and backups that you have:", [salvage(*flags)]
     if all(one.database.damage and not any(part.needs_no_base for part in one.stretches) for one in inputs):
         text = "Too little is readable for a salvage. Add another member's data or an older snapshot:"
-        return text, [salvage(inputs, "OTHER_COPY")]
+        return text, [salvage("OTHER_COPY")]
     if any(one.damage for one in inputs):
-        return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage(inputs)]
+        return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage()]
     if _alarms(_choose_shown(inputs, comparison)):
         text = (
             "The alarm makes etcd refuse writes, and a restore keeps it. If the cluster still exists, repair it with "
             f"`{invocation.subcommand('recover')}`. Otherwise, make a snapshot without the alarm:"
         )
-        return text, [salvage(inputs)]
+        return text, [salvage()]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
         command = ["etcdutl", "snapshot", "restore", _argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
         usage = inputs[0].database.usage
         if usage and any(prefix.text.startswith(KUBERNETES_PREFIXES) for prefix in usage.largest):
             command += ["--bump-revision", str(MARGIN), "--mark-compacted"]  # or its clients keep stale caches
         return "Restore it with your distribution's command, or with:", [invocation.join(command)]
-    return "To make a snapshot that etcd can restore:", [salvage(inputs)]
+    return "To make a snapshot that etcd can restore:", [salvage()]
 
 
 def warn_of_divergence(inputs: Sequence[Inspection]) -> str:

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from requorum.audit.text import plural
 from requorum.backups.database_file import FileImage
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.storage.ancestry import count_writes
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
@@ -19,9 +20,11 @@ from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.requests import possible_writes, read_request
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.salvage.advice import PathAdvice
+from requorum.salvage.choice import Choice, describe_input
 from requorum.salvage.input_files import refusal
 from requorum.salvage.inputs import Input, open_inputs
-from requorum.salvage.inspection.comparison import Comparison, compare
+from requorum.salvage.inspection.comparison import compare
+from requorum.salvage.inspection.histories import Histories, History
 from requorum.salvage.inspection.member import Inspection, inspect_input
 
 _UNCOMMITTED = "a write to it in the WAL may not have been committed"
@@ -59,9 +62,13 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
     with open_inputs([path], identities) as inputs, closing(ExitStack()) as files:
         for given in inputs:  # also after an error, which a changing file explains better
             files.callback(given.require_unchanged)
-        found = [inspect_input(one, files) for one in inputs]
-        comparison = compare(found)
-        _require_one_history(path, found, comparison)
+        histories = Histories([inspect_input(one, files) for one in inputs])
+        history = _find_own_history(path, histories)
+        choice = Choice.of(history)
+        found = history.kept
+        comparison = compare(histories, history)
+        if comparison.disagreement and not comparison.disagreement.outvoted:
+            raise refusal("members-differ", comparison.disagreement.describe(), _ask_for_one(found))
         newest = max(comparison.newest or found, key=lambda one: (_is_usable(one), not one.damage, one.applied))
         commit = _find_commit(newest, next(group for group in comparison.histories if newest in group))
         source = Source(
@@ -70,10 +77,13 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
             member_id=newest.member_id,
             term=newest.last[0],
             version=newest.database.etcd_version,
-            inputs=inputs,
-            advice=_advice_for(path),
+            inputs=choice.inputs,
+            advice=_advice_for(path, choice.preferred),
             commit=commit,
+            notes=[*choice.left_out, *choice.notes],
         )
+        for other in history.left_out:
+            source.notes += other.source.notes
         for one in found:
             source.damage += (f"{one.source.label}: {sentence}" for sentence in one.damage)
             source.notes += one.notes if one is newest and one.may_have_lost_keys else one.source.notes
@@ -82,10 +92,16 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
             source.entries = _find_continuation(newest)
             source.may_have_more_revisions = len(found) > 1 or any(part.needs_no_base for part in newest.stretches)
             if len(found) > 1:
-                doubt = "" if comparison.is_shared else " They are not known to be from one cluster."
-                source.notes.append(f"{source.label} was read, as the newest of {len(found)} copies.{doubt}")
+                source.notes.append(f"{source.label} was read, as the newest of {len(found)} copies.")
         else:
-            source.entries = _salvage(source, found, files)
+            try:
+                source.entries = _salvage(source, found, files)
+            except SnapshotError as error:
+                if not history.left_out:
+                    raise
+                summary = "\n".join([error.problem.summary, *choice.left_out])
+                remedy = _ask_for_one(history.left_out)
+                raise SnapshotError(replace(error.problem, summary=summary, remedy=remedy)) from None
         if source.is_rescued:
             _doubt_uncommitted(source, newest, commit)
         yield source
@@ -100,12 +116,17 @@ def describe_writes(entries: Stretch) -> str:
     return plural(count, "write", grouped=True) if count else ""
 
 
-def _require_one_history(path: Path, found: Sequence[Inspection], comparison: Comparison) -> None:
-    remedy = "\n  ".join(["Give only one of them. Unpack an archive first.", *(one.source.label for one in found)])
-    if comparison.is_shared is False:
-        raise refusal("snapshot-not-found", f"The copies in {path} are from different clusters or histories.", remedy)
-    if comparison.disagreement and not comparison.disagreement.outvoted:
-        raise refusal("members-differ", comparison.disagreement.describe(), remedy)
+def _find_own_history(path: Path, histories: Histories) -> History:
+    if histories.own is None:
+        summary = (
+            f"The copies in {path} may be from different clusters or histories, so none is known to be the newest."
+        )
+        raise refusal("snapshot-not-found", summary, _ask_for_one(histories.inputs))
+    return histories.own
+
+
+def _ask_for_one(inputs: Sequence[Inspection]) -> str:
+    return "\n  ".join(["Give only one of these. Unpack an archive first.", *map(describe_input, inputs)])
 
 
 def _find_continuation(one: Inspection) -> Stretch:
@@ -136,8 +157,9 @@ def _find_commit(newest: Inspection, members: Sequence[Inspection]) -> int:
     return max([commit, *shared[:1]])
 
 
-def _advice_for(path: Path) -> PathAdvice:
-    advice = PathAdvice([str(path), "-o", "salvaged.db"])
+def _advice_for(path: Path, preferred: str) -> PathAdvice:
+    options = [f"--prefer={preferred}"] if preferred else []
+    advice = PathAdvice([str(path), "-o", "salvaged.db", *options])
     advice.naming = "as another path of `requorum salvage`"  # A source has only one path.
     advice.without_data = "Give another member's data directory, or a snapshot or backup."
     return advice

@@ -26,7 +26,7 @@ from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
 from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
-from requorum.procedures.restore.facts import has_record
+from requorum.procedures.restore.facts import has_newest_record
 from requorum.procedures.restore.snapshots.found import FoundSnapshot
 from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, search_host
 from requorum.procedures.restore.snapshots.source import SnapshotSource
@@ -156,7 +156,7 @@ class _HostBases(Bases):
 
     def has_newest_record(self, member: Member, snapshot: Snapshot) -> bool:
         facts = next(one for one in self._hosts if one.name == member.name)
-        return has_record(self._remotes[facts.name], facts.conf.snap_dir, snapshot, b"\xff")
+        return has_newest_record(self._remotes[facts.name], facts.conf.snap_dir, snapshot)
 
     def _summarize_own(self, facts: HostFacts) -> list[Base]:
         snap = facts.conf.snap_dir
@@ -211,7 +211,7 @@ class _HostBases(Bases):
 
 class _HostWals(Wals):
     def __init__(self, provider: HostProvider, given_ids: frozenset[int]) -> None:
-        super().__init__(provider.members)
+        super().__init__(provider.members, provider.inventory.decisions.survivor)
         self._remotes, self._hosts, self._cleanup = provider.remotes, provider.hosts, provider.cleanup
         self._backups, self._given_ids = str(provider.inventory.backup.directory), given_ids
 

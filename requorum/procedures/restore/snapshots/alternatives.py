@@ -7,14 +7,21 @@ import time
 from collections.abc import Collection, Mapping
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from requorum import invocation
 from requorum.diagnosis.wording import command, lines
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.location import is_url, parse_location
-from requorum.procedures.restore.snapshots.found import FoundSnapshot, describe_snapshot, list_snapshots
+from requorum.procedures.restore.snapshots.found import (
+    FoundSnapshot,
+    describe_snapshot,
+    find_rival,
+    list_snapshots,
+    offer_both,
+    restore_command,
+)
 from requorum.procedures.restore.snapshots.search import search_backups, search_bucket, search_control_node, search_host
 from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import LocalDiskFullError, Remote
@@ -58,15 +65,19 @@ def offer_alternative(
         if is_intact is not False:
             break
         del left[best.source]
-    restore = invocation.command("recovery", restore=best.source, to_revision=to_revision, needs_key=best.is_encrypted)
+    command_for = partial(restore_command, to_revision=to_revision)
+    check = "" if own else "Check that it is from this cluster. "
+    if rival := find_rival(best, list(left.values())):
+        advice = f"Restore another snapshot. {check}A restore verifies it before any change."
+        return lines(*notes, advice, offer_both(best, rival, command_for))
     return lines(
         *notes,
         "This is the newest intact snapshot:"
         if is_intact
         else "This is the newest other snapshot. It was not verified:",
         describe_snapshot(best),
-        "To restore it, run:" if own else "Check that it is from this cluster. To restore it, run:",
-        command(restore),
+        f"{check}To restore it, run:",
+        command(command_for(best)),
     )
 
 

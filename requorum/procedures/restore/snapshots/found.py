@@ -1,22 +1,25 @@
 """Order the snapshots that were found, and add them to the refusal that no member has usable data.
 
-Only the revision shows which of two snapshots is newer, because a copy has a new modification time. Revisions are comparable
-only within one history: a cluster from its bootstrap or restore onwards.
+Within one history, the revision shows which of two snapshots is newer, because a copy has a new modification time. A restore
+begins a new history and may keep the IDs, so `etcd.storage.descent` compares the contents too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
 
 from requorum import invocation
 from requorum.audit.text import size
 from requorum.audit.times import age
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.diagnosis.wording import lines
+from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.problems import REBUILD, Evidence, Problem
 
 _SHOWN, _SHOWN_OTHERS = 8, 3
+_COMPARED = 8
+"""How many of the last written snapshots are compared by content. On a host, each takes several round trips."""
 _FIRST = "These snapshots were found, highest revision first:"
 _OTHER = (
     "These have other member IDs: they are from another cluster, or a restore lies in between. "
@@ -43,6 +46,8 @@ class FoundSnapshot:
     """Known only for a backup with a manifest."""
     consistent_index: int = 0
     is_encrypted: bool = False
+    state: State | None = field(default=None, compare=False, repr=False)
+    """None if its records cannot be read during a search."""
 
 
 def with_remedy(diagnosis: Diagnosis, old: Problem, *remedy: str, evidence: Evidence | None = None) -> Diagnosis:
@@ -78,8 +83,6 @@ def list_snapshots(found: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot |
     for history in histories[:_SHOWN]:
         heading = _FIRST if history is histories[0] else _OTHER
         text += [heading, *_rows(history, _SHOWN if history is histories[0] else _SHOWN_OTHERS, best)]
-        if best is not None and best in history:
-            text.append(_warn_of_later_file(best, history))
     if unread := sorted((one for one in found if one.revision is None), key=lambda one: one.age):
         text += [_UNREAD, *_rows(unread, _SHOWN_OTHERS if histories else _SHOWN, None)]
     return lines(*text), best
@@ -92,7 +95,7 @@ def _histories(found: Sequence[FoundSnapshot]) -> list[list[FoundSnapshot]]:
     """
     histories: list[list[FoundSnapshot]] = []
     for one in sorted(found, key=lambda one: (not one.cluster_id, -len(one.member_ids))):
-        if history := next((history for history in histories if _is_same_history(one, history[0])), None):
+        if history := next((history for history in histories if _has_same_ids(one, history[0])), None):
             history.append(one)
         else:
             histories.append([one])
@@ -101,21 +104,41 @@ def _histories(found: Sequence[FoundSnapshot]) -> list[list[FoundSnapshot]]:
     return sorted(histories, key=lambda history: max(one.age for one in history))
 
 
-def _is_same_history(one: FoundSnapshot, other: FoundSnapshot) -> bool:
+def _has_same_ids(one: FoundSnapshot, other: FoundSnapshot) -> bool:
     if one.cluster_id and other.cluster_id:
         return one.cluster_id == other.cluster_id
     return one.member_ids == other.member_ids or not one.member_ids.isdisjoint(other.member_ids)
 
 
-def _warn_of_later_file(best: FoundSnapshot, history: Sequence[FoundSnapshot]) -> str:
-    """A restore or a bootstrap with the old token keeps the IDs, so a lower revision can be the later one."""
-    latest = min((one for one in history if one.has_checksum or one is best), key=lambda one: one.age)
-    if latest.revision == best.revision:
-        return ""
-    return (
-        f"{latest.source} was written later, but has a lower revision than {best.source}. "
-        "Use it only if it was taken after a restore of the cluster."
+def find_rival(best: FoundSnapshot, found: Sequence[FoundSnapshot]) -> FoundSnapshot | None:
+    """Return the last written snapshot that has the IDs of `best`, but may be from a history that has replaced it."""
+    others = [other for other in found if other is not best and other.revision and _has_same_ids(other, best)]
+    others = [other for other in others if other.has_checksum or not best.has_checksum]
+    for number, other in enumerate(sorted(others, key=lambda other: other.age)):
+        relation = Relation.UNKNOWN
+        if best.state and other.state and number < _COMPARED:
+            relation = relate(other.state, best.state)
+        is_later = other.age <= best.age and other.revision != best.revision
+        if relation is Relation.DIFFERENT or (is_later and relation is not Relation.SAME):
+            return other
+    return None
+
+
+def offer_both(best: FoundSnapshot, rival: FoundSnapshot, command_for: Callable[[FoundSnapshot], str]) -> str:
+    """Return the choice between two snapshots whose revisions cannot be compared."""
+    return lines(
+        f"{best.source} is not known to continue {rival.source}. If the cluster was restored between the two, "
+        "the higher revision may be the abandoned one. Choose the snapshot that was taken last:",
+        describe_snapshot(rival),
+        f"    {command_for(rival)}",
+        describe_snapshot(best),
+        f"    {command_for(best)}",
     )
+
+
+def restore_command(snapshot: FoundSnapshot, to_revision: str | None = None) -> str:
+    needs_key = snapshot.is_encrypted
+    return invocation.command("recovery", restore=snapshot.source, to_revision=to_revision, needs_key=needs_key)
 
 
 def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str], *, recommends: bool = True) -> str:
@@ -123,6 +146,8 @@ def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str], *, r
     if not found:
         return f"No snapshot was found in {', '.join(searched)}."
     text, best = list_snapshots(found)
+    if best and (rival := find_rival(best, found)):
+        return lines(text, offer_both(best, rival, restore_command))
     if not recommends:
         return text
     if best is None:
@@ -135,7 +160,7 @@ def describe_found(found: Sequence[FoundSnapshot], searched: Sequence[str], *, r
         text,
         "A restore verifies its snapshot before any change. "
         f"To restore the first{' that has a checksum' if has_copies else ''}, run:",
-        f"  {invocation.command('recovery', restore=best.source, needs_key=best.is_encrypted)}",
+        f"  {restore_command(best)}",
     )
 
 

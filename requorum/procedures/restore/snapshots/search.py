@@ -20,18 +20,18 @@ from requorum import invocation
 from requorum.backups.catalog import backups_location, open_backups
 from requorum.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
 from requorum.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
-from requorum.backups.snapshot_file import SnapshotError, read_local
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.backups.stores.base import StoreError
 from requorum.backups.unpack import NoSnapshotError, is_archive, newest_candidates, unpack
 from requorum.diagnosis.restores import RestorePlan
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.etcd.snapshot import UPLOAD_PREFIX
-from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.descent import State
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.state.database import read_database
 from requorum.inventory import Inventory
 from requorum.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url
+from requorum.procedures.restore.facts import read_state
 from requorum.procedures.restore.snapshots.found import FoundSnapshot, describe_found, with_remedy
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
 from requorum.threads import start_daemon
@@ -181,7 +181,7 @@ def _in_backups(parent: Path, cluster: str) -> Iterator[FoundSnapshot]:
             found = describe_backup(backup)
             if not found.is_encrypted:
                 with suppress(OSError, DataError):
-                    found = _with_summary(found, read_local(backup.snapshot, read_db()), found.size)
+                    found = _with_summary(found, read_state(None, str(backup.snapshot)), found.size)
             yield found
 
 
@@ -234,27 +234,27 @@ def _read_all(files: Iterable[SnapshotFile], remote: Remote | None, deadline: fl
     return listed
 
 
-def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[Db, int]:
+def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[State, int]:
     path = Path(file.path)
     if not file.is_packed:
-        parent, name = posixpath.split(file.path)
-        return read_database(remote, parent, read_db(), name) if remote else read_local(path, read_db()), file.size
+        return read_state(remote, file.path), file.size
     with temp_directory() as temporary:
         if remote:  # the host may lack the program that unpacks it
             path, seconds = temporary / "packed", max(1, math.ceil(deadline - time.monotonic()))
             remote.fetch(f"timeout {seconds} cat {shlex.quote(file.path)}", path, seconds=seconds + 10, size=file.size)
         unpack(path, file.path, copy := temporary / "db", deadline)
-        return read_local(copy, read_db()), copy.stat().st_size
+        return read_state(None, str(copy)).detach(), copy.stat().st_size
 
 
-def _with_summary(found: FoundSnapshot, db: Db, size: int) -> FoundSnapshot:
+def _with_summary(found: FoundSnapshot, state: State, size: int) -> FoundSnapshot:
+    db = state.db
     if size < db.size or size % BLOCK not in (0, CHECKSUM_BYTES):
         raise DataError("the database is truncated")
-    members = frozenset((*(member.id for member in db.members), *db.removed))
     return replace(
         found,
         revision=db.revision,
-        member_ids=members,
+        member_ids=frozenset(state.member_ids),
+        state=state,
         has_checksum=bool(size % BLOCK),
         consistent_index=db.consistent_index or 0,
     )

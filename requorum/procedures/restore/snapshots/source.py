@@ -21,7 +21,7 @@ from requorum.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.parsing.location import S3Url, is_url, parse_location
 from requorum.parsing.utf8 import printable
 from requorum.problems import Problem
-from requorum.procedures.restore.snapshots.found import FoundSnapshot, list_snapshots
+from requorum.procedures.restore.snapshots.found import FoundSnapshot, find_rival, list_snapshots, offer_both
 from requorum.procedures.restore.snapshots.search import (
     describe_backup,
     find_skipped,
@@ -245,8 +245,15 @@ def _no_single_snapshot(directory: str, host: str, found: Sequence[FoundSnapshot
         return SnapshotError(Problem("snapshot-not-found", host, summary, SOURCES))
     text, best = list_snapshots(found)
     summary = f"The directory {directory} is a collection of snapshots or backups, and you must choose one."
-    remedy = f"{text}\nName one of them, such as:\n--restore {shlex.quote((best or found[0]).source)}"
-    return SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
+    if best and (rival := find_rival(best, found)):
+        choice = offer_both(best, rival, _option_for)
+    else:
+        choice = f"Name one of them, such as:\n{_option_for(best or found[0])}"
+    return SnapshotError(Problem("snapshot-not-found", host, summary, f"{text}\n{choice}"))
+
+
+def _option_for(snapshot: FoundSnapshot) -> str:
+    return f"--restore {shlex.quote(snapshot.source)}"
 
 
 def _require_none_skipped(directory: str, only: str, remote: Remote | None = None) -> None:

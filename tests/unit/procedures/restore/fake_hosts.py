@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.backups.snapshot_file import SnapshotError
+from requorum.decisions import Decisions
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.state.api import Api
@@ -52,6 +53,7 @@ class FakeHosts:
     api: Api = DEAF
     data: DataDir | None = None
     settings: dict[str, str] = field(default_factory=dict)
+    survivor: str = ""
 
     @contextmanager
     def sources(self, given: Snapshot | None = None) -> Iterator[Sources]:
@@ -67,12 +69,8 @@ class FakeHosts:
         ]
         remotes = {one.name: FakeRemote(one.name, lambda _: None) for one in hosts}
         backup = Backup(PurePosixPath(self.root / "backup"), to=self.root / "local")
-        with closing(
-            Sources(
-                HostProvider(replace(inventory(self.count), backup=backup), remotes, hosts, self.root / "runs", given),
-                given,
-            )
-        ) as found:
+        cluster = replace(inventory(self.count), backup=backup, decisions=Decisions(survivor=self.survivor))
+        with closing(Sources(HostProvider(cluster, remotes, hosts, self.root / "runs", given), given)) as found:
             yield found
 
     def choose(self, target: int | None = None, given: Snapshot | None = None) -> Replay:

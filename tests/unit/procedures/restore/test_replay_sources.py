@@ -12,7 +12,7 @@ from requorum.backups.snapshot_file import SnapshotError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.remote import RemoteError
-from tests.unit.builders import healthy_api, members
+from tests.unit.builders import healthy_api, members, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
 from tests.unit.procedures.restore.fake_hosts import FakeHosts, FakeRemote
 
@@ -97,7 +97,10 @@ def test_a_later_term_wins_over_a_longer_log(tmp_path: Path) -> None:
 
 
 def test_a_member_of_another_history_fills_no_gap(tmp_path: Path) -> None:
-    replay = hosts_with(tmp_path, spoiled(puts(1, 40), 10), puts(1, 30, key=b"x")).choose()
+    hosts = hosts_with(tmp_path, spoiled(puts(1, 40), 10), puts(1, 30, key=b"x"))
+    assert hosts.refusal().code == "histories-differ"
+    assert replace(hosts, survivor=name(1)).choose().revision == 31
+    replay = replace(hosts, survivor=name(0)).choose()
     assert replay.revision == 10
     assert "another history" in replay.losses[0]
     assert "entries 10 to 40" in replay.losses[1]

@@ -1,0 +1,137 @@
+"""A higher revision is newer only within one history. tests/tail/test_random_histories.py asks a real etcd."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from requorum.backups.snapshot_file import SnapshotError
+from requorum.etcd.storage.descent import Relation, State, relate
+from requorum.etcd.storage.protobuf import encode_field
+from requorum.procedures.restore.snapshots.found import describe_found
+from requorum.procedures.restore.snapshots.search import search_control_node
+from requorum.salvage.advice import PathAdvice
+from requorum.salvage.choice import Choice, choose_history
+from requorum.salvage.inputs import open_inputs
+from requorum.salvage.reading.source import open_source
+from requorum.salvage.rebuild import open_sources
+from requorum.salvage.rescue.bolt_writer import write_database
+from tests.unit.procedures.restore.test_replay_sources import hosts_with, puts
+
+
+def name_of(revision: int) -> bytes:
+    return revision.to_bytes(8, "big") + b"_" + bytes(8)
+
+
+def write(path: Path, keys: str, *, is_compacted: bool = False, index: int = 0, day: int = 1) -> State:
+    """Write the database that results from one put for each letter."""
+    versions: Counter[str] = Counter()
+    records = []
+    for position, key in enumerate(keys):
+        versions[key] += 1
+        fields = (key.encode(), keys.index(key) + 2, position + 2, versions[key], b"value")
+        if not (is_compacted and key in keys[position + 1 :]):
+            records.append((name_of(position + 2), b"".join(encode_field(*field) for field in enumerate(fields, 1))))
+    meta = [(b"consistent_index", (index or len(keys) + 4).to_bytes(8, "big"))]
+    if is_compacted:
+        meta += [(mark, name_of(len(keys) + 1)) for mark in (b"finishedCompactRev", b"scheduledCompactRev")]
+    path.parent.mkdir(parents=True, exist_ok=True)
+    empty = dict.fromkeys(b"alarm auth authRoles authUsers cluster lease members members_removed".split(), ())
+    write_database(path, {b"key": records, b"meta": meta, **empty}, checksum=path.name != "db")
+    os.utime(path, (day * 86400, day * 86400))
+    return State.of(path.read_bytes())
+
+
+def choose(preferred: str = "") -> Choice:
+    with open_inputs([Path("db")]) as inputs:
+        return choose_history(inputs, preferred, "--prefer={}".format)
+
+
+@pytest.fixture(autouse=True)
+def in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("lower", "higher", "is_compacted", "expected"),
+    [
+        pytest.param("abc", "abcde", False, Relation.SAME, id="continued"),
+        pytest.param("abc", "abcaa", True, Relation.SAME, id="the last write outlasts a compaction"),
+        pytest.param("abc", "abxde", False, Relation.DIFFERENT, id="parted"),
+        pytest.param("abc", "axxxx", True, Relation.RELATED, id="an old common key shows too little"),
+        pytest.param("abc", "xxxxx", True, Relation.UNKNOWN, id="nothing in common"),
+        pytest.param("abc", "aaaaa", True, Relation.DIFFERENT, id="too many versions"),
+        pytest.param("abc", "acccc", True, Relation.DIFFERENT, id="created at another revision"),
+        pytest.param("abc", "abccc", True, Relation.RELATED, id="possible versions"),
+        pytest.param("ab" * 900, "ab" * 2000, False, Relation.SAME, id="many leaves"),
+    ],
+)
+def test_relation(lower: str, higher: str, is_compacted: bool, expected: Relation) -> None:
+    one = write(Path("one"), lower)
+    other = write(Path("other"), higher, is_compacted=is_compacted)
+    assert relate(one, other) is relate(other, one) is expected
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_an_abandoned_snapshot_does_not_replace_the_member(is_compacted: bool) -> None:
+    write(Path("db/etcd/member/snap/db"), "abc")
+    write(Path("db/monday"), "a")
+    write(Path("db/tuesday"), "axxxx", is_compacted=is_compacted)
+    with open_source(Path("db"), ()) as source:
+        assert source.label == "db/etcd"
+        assert "db/tuesday (snapshot, revision 6) was left out" in source.notes[0]
+    with pytest.raises(SnapshotError) as refusal:
+        choose()
+    assert refusal.value.problem.code == "histories-differ"
+    assert refusal.value.problem.remedy.split()[-2:] == ["--prefer=db/etcd", "--prefer=db/tuesday"]
+    choice = choose("db/etcd")
+    assert [kept.label for kept in choice.inputs] == ["db/etcd", "db/monday"]
+    assert choice.highest_revision == 6
+    assert len(choose("db/monday").left_out) == 2
+
+
+def test_a_snapshot_that_continues_the_member_is_newer() -> None:
+    write(Path("db/etcd/member/snap/db"), "abc")
+    write(Path("db/later"), "abcd")
+    with open_source(Path("db"), ()) as source:
+        assert source.label == "db/later"
+
+
+def test_the_restored_snapshot_is_older_despite_its_index() -> None:
+    write(Path("db/before"), "ab", index=900)
+    write(Path("db/after"), "abc")
+    with open_sources(choose().inputs, PathAdvice(())) as sources:
+        chosen = sources.choose(None)
+        assert (chosen.revision, chosen.losses, sources.describe_unrelated(chosen)) == (4, (), [])
+
+
+def test_compacted_snapshots_are_ordered_only_if_their_times_agree() -> None:
+    write(Path("db/high"), "axxxx", is_compacted=True, day=2)
+    write(Path("db/low"), "abc", day=1)
+    assert choose().notes[0].endswith("are not known to share its history: db/low.")
+    assert "--restore db/low" not in describe_found(search_control_node(Path("db"), "prod"), ())
+
+    write(Path("db/low"), "abc", day=3)
+    with pytest.raises(SnapshotError, match="only within one history"):
+        choose()
+    assert "--restore db/low" in describe_found(search_control_node(Path("db"), "prod"), ())
+
+
+def test_a_search_offers_both_histories_whatever_their_times() -> None:
+    write(Path("db/high"), "axxxx", day=2)
+    write(Path("db/low"), "abc", day=1)
+    write(Path("db/copied"), "a", day=3)
+    advice = describe_found(search_control_node(Path("db"), "prod"), ())
+    assert [name for name in ("high", "low", "copied") if f"--restore db/{name}" in advice] == ["high", "low"]
+
+
+def test_indexes_do_not_bound_the_loss_of_a_snapshot_that_no_wal_continues() -> None:
+    hosts_with(Path("db"), puts(50, 90))
+    write(Path("db/snapshot"), "abc", index=40)
+    with open_sources(choose().inputs, PathAdvice(())) as sources:
+        losses = " ".join(sources.choose(None).losses)
+    assert "An unknown number of writes is lost" in losses
+    assert "up to" not in losses
