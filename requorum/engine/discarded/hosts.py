@@ -6,7 +6,7 @@ import os
 import shlex
 from pathlib import Path
 
-from requorum.audit.journal.records import DISCARDED, BackupVerified
+from requorum.audit.journal.records import BackupVerified
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.discarded.listing import list_discarded, require_room
 from requorum.engine.discarded.rules import find_discarding_hosts
@@ -59,9 +59,9 @@ class HostData:
         wal = archive.with_name(archive.name.removesuffix(_DATA) + _WAL)
         if not wal.exists():
             return archive
-        directory = self._run.folder / DISCARDED / archive.name.removesuffix(".tar.gz")
+        directory = archive.with_name(archive.name.removesuffix(".tar.gz"))
         if not directory.exists():
-            directory.mkdir(parents=True)
+            directory.mkdir()
             for part in (archive, wal):
                 (directory / part.name).symlink_to(os.path.relpath(part, directory))
         return directory
@@ -90,7 +90,8 @@ for part in 1/member/snap {shlex.quote(wal)}; do [ ! -d "$part" ] || du -sL -B1 
         total = sum(sizes.values())
         require_room(run.folder, total)
         run.backup_folder.mkdir(mode=0o700, exist_ok=True)
-        archive = run.backup_folder / f"{host}-old-{_DATA}"
+        # Under the name of a data backup, a later search for snapshots would recommend it.
+        archive = run.backup_folder / f"{host}-discarded.tar.gz"
         send = f"set -o pipefail\nnice tar -C {shlex.quote(aside)} -hS -cf - {shlex.join(sizes)} | nice gzip -1"
         digest = remote.fetch(watch_read("Fetch the old data", total, send), archive, seconds=STALL_SECONDS, size=total)
         name = str(archive.relative_to(run.folder))

@@ -23,14 +23,17 @@ from requorum.engine.discarded.hosts import HostData
 from requorum.engine.discarded.listing import KEYS_IN_REPORT, list_discarded
 from requorum.engine.discarded.rules import find_discarding_hosts
 from requorum.engine.run import Run
-from requorum.etcd.snapshot import Replayed
+from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.facts.machine.disk import Room
 from requorum.facts.marker import RepairWork, Restore
+from requorum.operations.etcd import move_data_aside
+from requorum.procedures.restore.snapshots.search import search_runs
 from requorum.salvage.reading.sides import measure_loss
 from requorum.salvage.rescue.bolt_writer import write_database
-from tests.unit.builders import inventory
+from tests.unit.builders import conf, inventory, stopped
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample
+from tests.unit.local_shell import LocalShell
 
 KEPT = {b"/same": b"1", b"/changed": b"1", b"/kept": b"1"}
 OLD = {b"/same": b"1", b"/changed": b"hunter2", b"/only<b>\n\xff": b"hunter3", b"/only2": b""}
@@ -171,3 +174,20 @@ def test_a_restore_lists_keys_if_it_goes_back(replayed: Replayed | None, accept_
     plan = RestorePlan(Restore("", "", (), replayed=replayed))
     diagnosis = Diagnosis(Verdict.RESTORE, (), members=("a",), plans=(plan,))
     assert find_discarding_hosts(diagnosis, inventory(accept_loss=accept_loss)) == hosts
+
+
+def test_a_restore_fetches_what_it_moved_aside_and_no_search_recommends_that(run: Run, tmp_path: Path) -> None:
+    host = replace(stopped(0), conf=conf(0, ETCD_DATA_DIR=str(tmp_path / "etcd")))
+    database(tmp_path / "etcd/member/snap/db", OLD)
+    snapshot = Snapshot("nightly", 0, "", 4, 3, local_path=str(database(tmp_path / "nightly.db", KEPT)))
+    run.recovery = run.name
+    run.survey = {host.name: host}
+    run.remotes = {host.name: LocalShell()}
+    run.diagnosis = Diagnosis(Verdict.RESTORE, (), plans=(RestorePlan(Restore("", "", ()), snapshot),))
+    assert HostData(run).copies(host.name) == []
+    for change in move_data_aside(host, run.recovery):
+        change.do(LocalShell())
+    list_discarded(run, [host.name], HostData(run))
+    [record] = recorded(run, KeysDiscarded)
+    assert (record.only_count, record.changed) == (2, ("/changed",)), record.doubt
+    assert search_runs(tmp_path) == []
