@@ -30,7 +30,8 @@ def deploy(request: pytest.FixtureRequest) -> Iterator[Deploy]:
         def deploy_one(edit: Callable[[Manifest], object] | None = None, **fields: Any) -> Etcd:
             options = Options(**fields)
             lab = _provide_lab(request, workers=len(set(options.nodes) - {"cp-0"}))
-            cleanup.callback(_boot_workers, lab)
+            if "node-0" in options.nodes:
+                cleanup.callback(_boot_workers, lab)
             namespace = Namespace.create(lab, f"test-{os.urandom(4).hex()}")
             cleanup.callback(namespace.delete)
             return statefulset.deploy(namespace, options, edit)
