@@ -97,7 +97,7 @@ class Selection:
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
         heading = f"The hosts have {len(histories)} separate histories. A higher revision does not mean newer data."
-        return lines(heading, *table, *dict.fromkeys(notes)), *choices
+        return (lines(heading, *table, *dict.fromkeys(notes), *choices),)
 
     def _comparisons(self) -> Iterator[tuple[History, History, Shortfall]]:
         """Yield each history that could be kept, with another one and what it lacks of that."""

@@ -140,7 +140,7 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
     for found in (decide(other, states), decide(other, states, 0), decide(other, states, accept=True)):
         assert not found.acts
         assert found.problems[0].decisions == Decisions(survivor=name(0), accept_loss=True)
-        assert says in found.proof[1]
+        assert says in found.proof[0]
     accepted = decide(other, states, 0, accept=True)
     assert accepted.acts
     assert f"only on {name(1)} is lost" in accepted.loss
@@ -148,11 +148,11 @@ def test_possible_loss_needs_both_flags(decide: Decide, other: HostFacts, states
 
 def test_choice_shows_the_keys_of_each_history_and_what_keeping_it_loses(decide: Decide) -> None:
     states = {50: {}, 900: {b"heartbeat": b"1"}}
-    shown = decide(forced(1), states, 0).proof
-    assert [row.split()[-1] for row in shown[0].splitlines()[1:4]] == ["keys", "2", "1"]
+    shown = decide(forced(1), states, 0).proof[0].splitlines()
+    assert [row.split()[-1] for row in shown[1:4]] == ["keys", "2", "1"]
     own = f"- Keeping {name(0)} loses 1 key that only {name(1)} has: heartbeat."
-    assert list(shown[1:3]) == [own, f"- Keeping {name(1)} loses 2 keys that only {name(0)} has: a, new."]
-    decided_proof = decide(forced(1), states, 0, accept=True).proof
+    assert shown[-2:] == [own, f"- Keeping {name(1)} loses 2 keys that only {name(0)} has: a, new."]
+    decided_proof = decide(forced(1), states, 0, accept=True).proof[0].splitlines()
     assert [line for line in decided_proof if line.startswith("- Keeping")] == [own]
 
 
