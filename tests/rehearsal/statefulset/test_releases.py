@@ -26,7 +26,7 @@ def release(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Release:
 @pytest.fixture
 def user(deploy, release: Release, tmp_path: Path) -> User:
     """A user who runs the release, which has also written the inventory."""
-    return User(deploy(), tmp_path, checkout=release.checkout)
+    return User(deploy(nodes=("cp-0",) * 3), tmp_path, checkout=release.checkout)
 
 
 def upgraded(user: User) -> User:
