@@ -253,8 +253,14 @@ def printed_commands(output: str) -> str:
 
 @pytest.mark.full
 def test_the_printed_commands_move_data_and_wal_out_of_the_container(shop: Shop) -> None:
+    add_tmp = "tar -cC / --no-recursion tmp | docker cp - base:/"
+    shop.lab.run(
+        HOST,
+        f"docker create --name base {images.ETCD} && {add_tmp} && docker commit base etcd:tmp && docker rm base",
+        timeout=120,
+    )
     command = "etcd --data-dir /tmp/kv --wal-dir /tmp/log/wal"
-    shop.start(etcd1={"image": images.ETCD, "command": command, "user": "1001", "volumes": ["./data:/unused"]})
+    shop.start(etcd1={"image": "etcd:tmp", "command": command, "user": "1001", "volumes": ["./data:/unused"]})
     commands = printed_commands(shop.init(exit=1))
     commands = commands.replace("DIRECTORY", f"{DIRECTORY}/kv").replace("WAL_PATH", f"{DIRECTORY}/wal")
     shop.shell(f"! {{ {commands}; }}")
