@@ -17,6 +17,11 @@ _RENEW = (
     "Renew it in the Secret or volume that the pod mounts, and rerun. "
     "etcd reads a new certificate by itself, but a new CA only when it starts."
 )
+_SAVE_OPEN_DATABASE = (
+    "Do not delete or restart the pod. etcd cannot send a snapshot of a deleted file, so stop the clients, and copy "
+    "the database from /proc/PID/fd of its process. Once `requorum inspect FILE` shows that the copy is intact, "
+    "recover with `--restore FILE --accept-loss`."
+)
 _CHECK_CLOCK = "Correct the clock of the pod's node, or wait until then."
 
 
@@ -30,7 +35,7 @@ def check_certificates(member: str, certificates: PodCertificates, days: int = 0
 
 def explain_deleted_database(member: str) -> Problem:
     summary = "The database that its etcd has open was deleted. The member loses its data at its next restart."
-    remedy = "Do not delete or restart the pod before `requorum backup` has saved the data."
+    remedy = f"If the other members are healthy, recover with `--replace {member}`. Otherwise:\n{_SAVE_OPEN_DATABASE}"
     return Problem("data-dir-deleted", member, summary, remedy, evidence=Evidence.MISSING_DATA)
 
 
@@ -45,9 +50,4 @@ def check_no_open_data(survey: Survey, volumes: Mapping[str, Volume], decisions:
             summary = (
                 f"Its volume has no data, but its etcd still runs with revision {status.revision}, which no volume has."
             )
-            remedy = (
-                "Do not delete or restart the pod. Save its data with `etcdctl snapshot save`, and copy that file to "
-                "this machine. That needs no quorum, unless you log in with a password. "
-                "Only then rerun with `--restore FILE --accept-loss`."
-            )
-            yield Problem("data-dir-deleted", name, summary, remedy, evidence=Evidence.MISSING_DATA)
+            yield Problem("data-dir-deleted", name, summary, _SAVE_OPEN_DATABASE, evidence=Evidence.MISSING_DATA)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 from datetime import datetime, timedelta, timezone
 
@@ -112,7 +113,9 @@ def test_data_deleted_under_a_running_member_can_be_saved(deploy, tmp_path):
     user = User(etcd, tmp_path)
     (etcd.volume(0) / "data/member/snap/db").unlink()
     assert "[data-dir-deleted]" in user.run("check", exit=1)
-    user.run("backup")
-    [manifest] = tmp_path.glob("backups/*/manifest.json")
-    user.run("recover", "--restore", str(manifest.parent), "--accept-loss")
+    copy = "for fd in /proc/[0-9]*/fd/*; do case $(readlink $fd) in */snap/db*) base64 $fd; break; esac; done"
+    encoded = etcd.namespace.admin("exec", "etcd-0", "--", "sh", "-c", copy).stdout
+    (tmp_path / "db").write_bytes(base64.b64decode(encoded))
+    user.python("requorum", "inspect", "db")
+    user.run("recover", "--restore", "db", "--accept-loss")
     user.assert_recovered()
