@@ -127,7 +127,7 @@ class HostFacts:
     restored_by: Marker | None = None
     """The marker of the last finished restore whose cluster this host was a member of."""
     matches_snapshot: bool | None = None
-    """Its database has a record in common with the snapshot to restore; None if they were not compared."""
+    """Its database is of the same history as the snapshot to restore; None if they were not compared."""
     has_v2_data: bool = False
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
     agreement: Agreement | None = None

@@ -2,7 +2,7 @@
 
 Invariant: a higher revision is newer only within one history. After a restore, etcd uses the later revisions again, and it
 may keep its IDs. A common record shows only that two databases had one history up to that record. They are therefore of
-one history only if the higher one has the lower one's last write.
+one history only if the higher one has the lower one's last write, and no record that was read of both differs.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Relation(Enum):
     SAME = auto()
     """The one with the higher revision has every write of the other."""
     RELATED = auto()
-    """They have a common past, but a compaction hides whether they have parted since."""
+    """They have a common past, but a compaction or possible damage hides whether they have parted since."""
     UNKNOWN = auto()
     DIFFERENT = auto()
     """Each has writes that the other never had."""
@@ -106,11 +106,27 @@ def _compare_last_record(lower: State, higher: State) -> Relation:
         return Relation.UNKNOWN if revision <= lower.db.compact_revision and may_outlast else Relation.DIFFERENT
     if ours[-1] != theirs[-1] and not _may_be_damage(ours, theirs):
         return Relation.DIFFERENT
+    if differing := _find_differing(ours, theirs):
+        # Two histories can end with the same write. A single differing record may also be a damaged one.
+        return Relation.DIFFERENT if sum(_are_other_keys(*pair) for pair in differing) > 1 else Relation.RELATED
     if revision == lower.db.revision:
         return Relation.SAME
     if lower.db.revision == higher.db.revision and lower.read_up_to(lower.db.revision)[-1] == theirs[-1]:
         return Relation.SAME  # Both have compacted their last deletions.
     return Relation.RELATED
+
+
+def _find_differing(ours: Sequence[Item], theirs: Sequence[Item]) -> list[tuple[bytes, bytes]]:
+    """Return the pairs of records that have the same revision, but not the same content."""
+    our_records = {name: record for _, name, record in ours}
+    return [(our_records[name], record) for _, name, record in theirs if our_records.get(name, record) != record]
+
+
+def _are_other_keys(record: bytes, other: bytes) -> bool:
+    with suppress(DataError):
+        keys = {parse(record).bytes(_KEY), parse(other).bytes(_KEY)}
+        return len(keys) == 2 and all(keys)
+    return False
 
 
 def _may_be_damage(ours: Sequence[Item], theirs: Sequence[Item]) -> bool:

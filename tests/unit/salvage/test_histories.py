@@ -61,6 +61,8 @@ def in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         pytest.param("abc", "abcde", False, Relation.SAME, id="continued"),
         pytest.param("abc", "abcaa", True, Relation.SAME, id="the last write outlasts a compaction"),
         pytest.param("abc", "abxde", False, Relation.DIFFERENT, id="parted"),
+        pytest.param("abcs", "axyszz", False, Relation.DIFFERENT, id="parted, and then the same write"),
+        pytest.param("abs", "axszz", False, Relation.RELATED, id="one record differs"),
         pytest.param("abc", "axxxx", True, Relation.RELATED, id="an old common key shows too little"),
         pytest.param("abc", "xxxxx", True, Relation.UNKNOWN, id="nothing in common"),
         pytest.param("abc", "aaaaa", True, Relation.DIFFERENT, id="too many versions"),
