@@ -87,6 +87,8 @@ class Operations:
         size = len(self.run.survey.replicas)
         if work.rebuild and (work.fenced or fence):
             return self._set_range()
+        if fence and set(work.kept) <= set(self._workload.pods_in_range):
+            return []  # A lifted fence is moved later, when the pods that are replaced no longer need the range.
         if fence:
             return [SetRange(CONTROL_NODE, self._workload, size, fence)]
         return [Scale(CONTROL_NODE, self._workload, size)]

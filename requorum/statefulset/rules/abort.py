@@ -30,7 +30,8 @@ def plan_rollback(survey: Survey) -> RollbackPlan:
     actions = ["Requorum's pods and its marker are removed."]
     left = []
     if marker.rebuild:
-        actions.insert(0, f"The old files are put back, and the StatefulSet gets {plural(marker.replicas, 'replica')}.")
+        replicas = marker.fence.size - len(marker.fence.pods) if marker.fence else marker.replicas
+        actions.insert(0, f"The old files are put back, and the StatefulSet gets {plural(replicas, 'replica')}.")
         left.append("The earlier pods and their logs cannot be brought back.")
     else:
         actions.insert(0, "The members that Requorum has stopped get new pods.")

@@ -9,7 +9,7 @@ that starts without quorum serves nothing. Otherwise the new cluster gets the po
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 
@@ -20,7 +20,8 @@ from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.state.api import MemberList
 from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.settings import BITNAMI_VOLUME
-from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.survey import Replica, Survey, names_of
+from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.work import Work
 
 _WHAT_LIFTS_IT = (
@@ -38,9 +39,10 @@ def choose_new_members(
     if may_have_gaps:
         return tuple(name for name in survey.replicas if name not in lost)
 
-    def merit(stretch: Sequence[str]) -> tuple[bool, int, int]:
+    def merit(stretch: Sequence[str]) -> tuple[bool, bool, int, int]:
         has_volume = any(name in mounted for name in stretch)
-        return has_volume, len(stretch), sum(name in intact for name in stretch)
+        can_be_fenced = survey.has_ordinals or stretch[0] == next(iter(survey.replicas))
+        return has_volume, can_be_fenced, len(stretch), sum(name in intact for name in stretch)
 
     return max(_split_at(survey, lost), key=merit)
 
@@ -110,6 +112,28 @@ def is_given_up(survey: Survey, name: str, serving: Replica) -> bool:
     return name in fence.pods and fence.cluster_id == f"{serving.status.cluster_id:x}"
 
 
+def find_given_up(survey: Survey, written: Mapping[str, Volume], decisions: Decisions) -> tuple[str, ...]:
+    """Return the fenced pods, provided that some volume has the cluster that was chosen over them."""
+    fence = survey.workload.fence
+    if fence is None or decisions.survivor in fence.pods:
+        return ()
+    chosen = [name for name, volume in written.items() if f"{volume.cluster_id:x}" == fence.cluster_id]
+    if not chosen:
+        return ()
+    return tuple(name for name in written if name in fence.pods and name not in chosen)
+
+
+def is_earlier_cluster(survey: Survey, history: Sequence[Replica]) -> bool:
+    """Return whether a lifted fence has let these members serve the data from before it."""
+    fence = survey.workload.fence
+    names = set(names_of(history))
+    if fence is None or names.isdisjoint(fence.pods):
+        return False
+    if fence.cluster_id and history[0].status:
+        return fence.cluster_id != f"{history[0].status.cluster_id:x}"
+    return names.issubset(fence.pods)
+
+
 def check_fence(survey: Survey) -> Iterator[Problem]:
     """Yield what a check has to say about the fence."""
     fence = survey.workload.fence
@@ -131,7 +155,7 @@ def check_fence(survey: Survey) -> Iterator[Problem]:
         decision = Decisions(lost=fence.pods)
         yield problem.offering(
             decision,
-            "This command replaces the old members whose volumes can be mounted, and fences the others again:",
+            "Then recover the cluster. Old members that cannot be reached are fenced again:",
             command(invocation.command("recovery", adding=decision)),
         )
 
@@ -155,6 +179,7 @@ def _describe_unfenced(survey: Survey, work: Work) -> Iterator[str]:
     names = ", ".join(work.unfenced)
     if len(work.unfenced) < quorum_of(len(survey.replicas)):
         yield f"Kubernetes can start {names} again, but the old members have no quorum and cannot accept writes."
+        yield "Such a pod stays in the Service. If it still runs in a network partition, it can answer with stale data."
     else:
         yield (
             f"{names} are NOT FENCED, because the StatefulSet's range cannot leave them out. They would serve as a "

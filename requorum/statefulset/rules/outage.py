@@ -25,7 +25,7 @@ from requorum.statefulset.facts.patroni import pack_clusters
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
-from requorum.statefulset.rules.fence import choose_new_members, fence_after_rebuild
+from requorum.statefulset.rules.fence import choose_new_members, fence_after_rebuild, find_given_up
 from requorum.statefulset.rules.members import (
     Examined,
     ask_among_volumes,
@@ -130,11 +130,7 @@ def _find_discarded(
     if is_restore:
         return ()
     written = [pod for pod, volume in volumes.items() if volume.has_writes]
-    given_up: tuple[str, ...] = ()
-    if decisions.survivor in set(written) & set(survey.fenced):
-        given_up = tuple(pod for pod in written if pod not in survey.fenced)
-    elif set(written) - set(survey.fenced):  # The operator has chosen that cluster when the fence was set.
-        given_up = tuple(pod for pod in written if pod in survey.fenced)
+    given_up = find_given_up(survey, {pod: volumes[pod] for pod in written}, decisions)
     written = [pod for pod in written if pod not in given_up]
 
     conflicts = [set(pair) for pair in combinations(written, 2) if _are_in_conflict(survey, *pair, inspector)]
@@ -160,6 +156,8 @@ def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector
     fingerprints = {survey.replicas[pod].fingerprint for pod in (name, other)}
     if None not in fingerprints:
         return len(fingerprints) > 1
+    if (name in survey.fenced) != (other in survey.fenced):
+        return True
     earlier = survey.rebuild
     if earlier and earlier.stage == "stopping" and (name in earlier.discarded) != (other in earlier.discarded):
         return True

@@ -20,7 +20,7 @@ from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
-from requorum.statefulset.rules.fence import fence_after_repair, is_given_up, postpone_cut_off_joins
+from requorum.statefulset.rules.fence import fence_after_repair, is_earlier_cluster, is_given_up, postpone_cut_off_joins
 from requorum.statefulset.rules.members import (
     ask_among_volumes,
     check_served_data,
@@ -39,7 +39,7 @@ _REQUESTED = "You have asked for that."
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
     """Return the work, or None if it takes a rebuild. Raises RefusalError."""
     history = _choose_history(survey, decisions, inspector)
-    if not history:
+    if not history or is_earlier_cluster(survey, history):
         return None
     cluster = history[0].members or survey.members
     replacements = list(_replace_serving(survey, history, decisions))

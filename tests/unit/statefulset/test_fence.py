@@ -114,6 +114,17 @@ def test_going_back_to_the_fenced_data_is_a_loss():
     refusal(diagnose(fenced(absent(0), absent(1), absent(2)), OLD | {0: EMPTY}), "replay-would-lose-data")
 
 
+def test_a_stopped_cluster_that_the_fence_was_not_set_for_needs_a_choice():
+    bootstrapped = volume(0, voters=1, cluster_id=0xC7, revision=3)
+    refusal(diagnose(fenced(absent(0), absent(1), absent(2)), OLD | {0: bootstrapped}), "split-history")
+
+
+@pytest.mark.parametrize("survivor", [absent(0), unreachable(0)], ids=["emptied", "lost"])
+def test_the_old_cluster_is_not_adopted_silently_after_a_lifted_fence(survivor):
+    cluster = fenced(survivor, serving(1), serving(2), fence=replace(TWO, cluster_id="c2"), scale=3)
+    refusal(diagnose(cluster, {0: EMPTY}, Decisions(lost=("etcd-0",))), "replay-would-lose-data")
+
+
 def test_a_check_reports_the_fence_and_a_recovery_sets_a_lifted_one_again():
     replicas = (serving(0, listed=(0,)), unreachable(1), unreachable(2))
     assert [problem.code for problem in find_faults(fenced(*replicas))] == ["pod-fenced"] * 2
