@@ -138,6 +138,12 @@ def is_bump_pending(facts: HostFacts | None, bump: DatabaseBump | Restore | None
     return facts is not None and bump is not None and not (bump == bump_of(facts) and is_bumped(facts))
 
 
+V2_NODE = '"Path":"/[12]/'
+"""Matches a v2 key or user in a Raft snapshot."""
+V2_WRITE = r"\x12(\x03PUT|\x04POST)\x1a[\s\S]{1,2}/[12]/"
+"""Matches the request that writes one in a WAL."""
+
+
 def v2_data_command(snap_dir: str, wal_dir: str) -> str:
     """Return a command that prints `yes` if a member may have v2 keys or users, and otherwise `no`.
 
@@ -146,7 +152,7 @@ def v2_data_command(snap_dir: str, wal_dir: str) -> str:
     script = rf"""#: look for v2 keys
 shopt -s nullglob
 cat /dev/null {shlex.quote(snap_dir)}/*.snap {shlex.quote(wal_dir)}/*.wal | tr -s '\0' |
-  LC_ALL=C grep -cazP '"Path":"/[12]/|\x12(\x03PUT|\x04POST)\x1a[\s\S]{{1,2}}/[12]/' > /dev/null
+  LC_ALL=C grep -cazP '{V2_NODE}|{V2_WRITE}' > /dev/null
 if [ "${{PIPESTATUS[*]}}" = '0 0 1' ]; then echo no; else echo yes; fi"""
     return watch_read("Look for v2 keys", 0, script)
 

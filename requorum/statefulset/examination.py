@@ -11,6 +11,7 @@ from requorum.diagnosis.bump import BumpPlan
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import Place, check_room
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.wording import lines
 from requorum.engine.local_disk import measure_locally
 from requorum.etcd.bump import Bump
@@ -22,7 +23,9 @@ from requorum.statefulset.data.snapshot import choose_bump
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
+from requorum.statefulset.rules.clocks import check_clocks
 from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
+from requorum.statefulset.rules.misplaced import describe_misplaced_data
 from requorum.statefulset.rules.work import Work
 from requorum.statefulset.run import StatefulSetRun
 
@@ -78,7 +81,18 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
         diagnosis = diagnosis.with_plan(BumpPlan(bump)).refused(bump.problems)
     elif work.rebuild and work.rebuild.restored and work.rebuild.restored.bump:
         diagnosis = diagnosis.with_plan(BumpPlan(Bump(work.rebuild.restored.bump)))
+    if work.forecast or work.replacements:
+        diagnosis = _add_misplaced_loss(diagnosis, describe_misplaced_data(survey, run.volumes, inspector))
+        if not survey.marker:
+            diagnosis = diagnosis.refused(check_clocks(inspector.clocks(work.final_members)))
     return diagnosis.refused(_check_local_room(run, work))
+
+
+def _add_misplaced_loss(diagnosis: Diagnosis, misplaced: dict[str, str]) -> Diagnosis:
+    if not misplaced:
+        return diagnosis
+    losses = [f"{name}: Writes that are only in {places} are lost." for name, places in misplaced.items()]
+    return replace(diagnosis, possible_loss=Loss(lines(*losses, f"Apart from those: {diagnosis.loss}")))
 
 
 def _check_local_room(run: StatefulSetRun, work: Work) -> list[Problem]:

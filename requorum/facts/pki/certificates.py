@@ -223,20 +223,8 @@ class Certificates:
         if key.pem and key.pem.split() != public_pem(leaf).split():
             summary = f"{key.path} is not the key of {cert.path}."
             problems.append(Problem("certificate-key-mismatch", host, summary, replacement_advice()))
-        if missing := missing_usages(leaf, pair.usages):
-            summary = f"The extendedKeyUsage of {cert.path} lacks {', '.join(missing)}."
-            problems.append(Problem("certificate-usage", host, summary, replacement_advice()))
-        names = names_in(leaf)
-        return problems + [
-            Problem(
-                "certificate-name-missing",
-                host,
-                f"{cert.path} is not valid for {name}. Its SAN lists {', '.join(sorted(names)) or 'nothing'}.",
-                replacement_advice(),
-            )
-            for name in (urlsplit(url).hostname or "" for url in urls)
-            if not matches_name(name, names)
-        ]
+        names = [urlsplit(url).hostname or "" for url in urls]
+        return problems + check_purpose(host, cert.path, leaf, pair.usages, names)
 
     def exposed_keys(self, host: str) -> list[Problem]:
         return [
@@ -287,6 +275,22 @@ class Certificates:
             if now < end <= before
         )
         return list(dict.fromkeys(problems))
+
+
+def check_purpose(
+    host: str, path: str, leaf: x509.Certificate, usages: Iterable[x509.ObjectIdentifier], names: Iterable[str]
+) -> list[Problem]:
+    """Check that a certificate allows some usages, and covers some host names or addresses."""
+    problems = []
+    if missing := missing_usages(leaf, usages):
+        summary = f"The extendedKeyUsage of {path} lacks {', '.join(missing)}."
+        problems.append(Problem("certificate-usage", host, summary, replacement_advice()))
+    listed = names_in(leaf)
+    for name in names:
+        if not matches_name(name, listed):
+            summary = f"{path} is not valid for {name}. Its SAN lists {', '.join(sorted(listed)) or 'nothing'}."
+            problems.append(Problem("certificate-name-missing", host, summary, replacement_advice()))
+    return problems
 
 
 def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[Problem]:

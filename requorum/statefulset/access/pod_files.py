@@ -1,7 +1,8 @@
-"""Read what only a member's container shows: its certificates and etcd's open files. No Secret is requested."""
+"""Read what only a member's container shows: its certificates, clock and open files. No Secret is requested."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 
 from requorum.remote import RemoteError, Result
@@ -10,6 +11,7 @@ from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.shell import PodShell, load_script
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.certificates import PodCertificates, list_certificate_files, parse_certificates
+from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.objects import Pod
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.threads import read_each
@@ -41,6 +43,18 @@ def has_deleted_database(kubectl: Kubectl, pod: Pod) -> bool:
     """Return whether a running etcd is known to use a database that was deleted. That takes a shell."""
     links = _run_in_member(kubectl, pod, "list the open files", "ls -l /proc/[0-9]*/fd; echo end").stdout
     return links.endswith("end\n") and "/member/snap/db (deleted)" in links and "/member/snap/db\n" not in links
+
+
+def read_clock(kubectl: Kubectl, pod: Pod | PodShell) -> ClockOffset | None:
+    """Return the clock in a member's pod or one of Requorum's; None if it is unknown. Raises RemoteError."""
+    asked_at = time.time()
+    if isinstance(pod, Pod):
+        answer = _run_in_member(kubectl, pod, "read the clock", "date +%s").stdout.strip()
+    else:
+        answer = "".join(pod.run("date +%s"))
+    if not answer.isdecimal():
+        return None
+    return ClockOffset(least=int(answer) - time.time(), most=int(answer) + 1 - asked_at)
 
 
 def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths: Mapping[str, str]) -> PodCertificates:

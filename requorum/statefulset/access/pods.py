@@ -11,6 +11,7 @@ from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl, wait_out
 from requorum.statefulset.access.manifests import Purpose, own_pod, shell_program
 from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.access.whole_claims import mount_whole_claims
 from requorum.statefulset.facts.objects import OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
 from requorum.statefulset.facts.survey import Replica
 from requorum.threads import map_concurrently
@@ -110,7 +111,8 @@ class TemporaryPods:
     def _start(self, workload: Workload, member: str, purpose: Purpose, beside: Pod | None) -> PodShell:
         name = f"{member}-{purpose}-{secrets.token_hex(3)}"
         self._names.add(name)
-        self._kubectl.create_pod(own_pod(workload, member, name, purpose, beside.node if beside else ""))
+        pod = own_pod(workload, member, name, purpose, beside.node if beside else "")
+        self._kubectl.create_pod(mount_whole_claims(pod))
         return await_shell(self._kubectl, workload, member, name)
 
     def _remove(self, kubectl: Kubectl, seconds: float) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
@@ -10,6 +11,7 @@ from pathlib import Path
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.bump import V2_NODE, V2_WRITE
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.comparison import share_history
 from requorum.salvage.inspection.member import Inspection, inspect_input
@@ -97,6 +99,15 @@ class Copies:
     def shares_history(self, label: str, other: str) -> bool | None:
         """Compare two inspected copies. None means that they have nothing to compare."""
         return share_history(self._inspections[label], self._inspections[other])
+
+    def list_with_v2_data(self) -> list[str]:
+        """Return the pods whose copies may have v2 keys or users. As on hosts, a deleted key can still count."""
+        names = []
+        for member in sorted(self.directory.glob("*/member")):
+            has_nodes = any(re.search(V2_NODE.encode(), path.read_bytes()) for path in member.glob("snap/*.snap"))
+            if has_nodes or any(re.search(V2_WRITE.encode(), path.read_bytes()) for path in member.glob("wal/*.wal")):
+                names.append(member.parent.name)
+        return names
 
     def close(self) -> None:
         self._files.close()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,14 +21,16 @@ from requorum.remote import RemoteError
 from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.request import Request
 from requorum.salvage.reading.sides import explain_failure, measure_loss
-from requorum.statefulset.access.pod_files import read_certificates
+from requorum.statefulset.access.pod_files import read_certificates, read_clock
 from requorum.statefulset.access.pods import NotMountedError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.copies import Copies, Directories, fetch_volume, list_volume
+from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.data.patroni import ask_from, check_runbook
 from requorum.statefulset.data.snapshot import Ingredients, refusing
 from requorum.statefulset.facts.certificates import list_certificate_files
+from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Listing, Volume
@@ -95,6 +98,11 @@ class VolumeInspector:
         names = [replica.name for replica in replicas if replica.claims and replica.has_volume]
         return read_each(names, lambda name: self._list(name).room)
 
+    def clocks(self, names: Sequence[str]) -> dict[str, ClockOffset]:
+        """Return the clocks of those members whose volumes were listed, or that serve and have a shell."""
+        offsets = read_each(list(names), self._read_clock)
+        return {name: offset for name, offset in offsets.items() if offset}
+
     def served(self, replica: Replica) -> Volume:
         if replica.name not in self._served:
             label = f"served-by-{replica.name}"
@@ -152,6 +160,15 @@ class VolumeInspector:
     def _reader(self, name: str) -> PodShell:
         return self._session.temporary.reader(self.survey.workload, self.survey.replicas[name])
 
+    def _read_clock(self, name: str) -> ClockOffset | None:
+        replica = self.survey.replicas[name]
+        if name in self._listings:
+            with suppress(RemoteError):
+                return read_clock(self._session.kubectl, self._reader(name))
+        if replica.pod and replica.is_serving:
+            return read_clock(self._session.kubectl, replica.pod)
+        return None
+
     def _list(self, name: str) -> Listing:
         if name not in self._listings:
             begun = self.survey.rebuild
@@ -175,6 +192,10 @@ class VolumeInspector:
                 is_changing = "snap/db" in fetch_volume(self._reader(name), listing, copy)
                 again = self._copies.inspect(name)
                 volume = replace(again, damage=()) if is_changing and again.damage != volume.damage else again
+            if not volume.has_writes:
+                directories = Directories.of(self.survey.workload, name, "none")
+                nearby = read_nearby_data(self._reader(name), name, directories, listing, self._copies)
+                volume = replace(volume, nearby=nearby)
         except LocalDiskFullError:
             raise
         except NotMountedError as error:

@@ -59,6 +59,10 @@ class Ingredients:
 
     def forecast(self, *, is_serving: bool) -> Forecast:
         forecast = self._forecast_restore(self._as_it_is) if self._as_it_is else self._forecast_salvage()
+        if names := self.copies.list_with_v2_data():
+            loss = f"Any v2 keys and users of {', '.join(names)} are lost, because a rebuild restores only v3 data."
+            needs = forecast.needs | Decisions(accept_loss=True)
+            forecast = replace(forecast, losses=(*forecast.losses, loss), needs=needs)
         if is_serving and (self.given or self._target) and self.volumes:
             return replace(forecast, losses=(*forecast.losses, _STILL_SERVING), needs=forecast.needs | REBUILD)
         return forecast

@@ -55,6 +55,17 @@ def _parse_room(text: str) -> Room:
 
 
 @dataclass(frozen=True)
+class NearbyData:
+    """etcd's data in another directory of a member's claim."""
+
+    place: str
+    label: str
+    """The name under which the inspector compares it."""
+    highest_revision: int
+    """0 if it is unknown."""
+
+
+@dataclass(frozen=True)
 class Volume:
     listing: Listing | None = None
     """None if the claim does not exist yet, or if there is an `obstacle`."""
@@ -82,6 +93,8 @@ class Volume:
     usage: Usage | None = None
     certificates: PodCertificates | None = None
     """Those with which the member would start."""
+    nearby: tuple[NearbyData, ...] = ()
+    """Searched for only if the data directory has no writes."""
 
     @property
     def highest_revision(self) -> int:

@@ -26,6 +26,7 @@ from requorum.statefulset.rules.causes import (
 )
 from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
 from requorum.statefulset.rules.members import check_served_data, check_strangers
+from requorum.statefulset.rules.misplaced import check_left_behind
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.repair import plan_repair
 from requorum.statefulset.rules.rollout import check_staged_image
@@ -63,6 +64,7 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     if request and _is_restored_already(survey, request):
         request = ""
     if not (request or decisions.replace or find_faults(survey)):
+        refuse_if(check_left_behind(survey, inspector))
         return Work(kept=names_of(survey.serving))
 
     refuse_if([*check_owner(survey.workload), *check_settings(survey)])

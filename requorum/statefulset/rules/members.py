@@ -18,6 +18,8 @@ from requorum.problems import Evidence, Problem
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import LASTING, MOUNT_OBSTACLES, check_dns, find_full_volume, find_pod_cause
+from requorum.statefulset.rules.certificates import check_certificates_fit
+from requorum.statefulset.rules.misplaced import check_misplaced_data
 from requorum.statefulset.rules.pod_files import check_certificates
 from requorum.statefulset.rules.traps import check_storage, check_version
 from requorum.statefulset.rules.work import Inspector, refuse_if
@@ -46,7 +48,7 @@ def examine_members(
     for name, volume in volumes.items():
         if volume.certificates:
             invalid += check_certificates(name, volume.certificates)
-    refuse_if(invalid)
+    refuse_if([*invalid, *check_certificates_fit(survey, volumes)])
     causes = []
     for name, volume in volumes.items():
         causes.append(volume.obstacle)
@@ -54,6 +56,7 @@ def examine_members(
             refuse_if(check_version(name, volume.listing.version))
             causes.append(find_full_volume(survey.replicas[name], volume.listing.room))
     lost += _require_no_causes(survey, list(filter(None, causes)), decisions)
+    refuse_if(check_misplaced_data(survey, volumes, decisions, inspector))
     return Examined({name: volume for name, volume in volumes.items() if name not in lost}, lost)
 
 

@@ -1,0 +1,13 @@
+"""The clock of a pod's node."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class ClockOffset:
+    """How many seconds a clock is ahead of the control node's. A slow answer widens the range."""
+
+    least: float
+    most: float

@@ -1,0 +1,63 @@
+"""Find the faults of a certificate with which a member cannot serve.
+
+Invariant: what a working cluster can have is no fault. Clients may have another CA than the server, and may use other
+names than the advertised ones. No key is read, so only etcd can say that it does not fit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from cryptography import x509
+
+from requorum.facts.pki.certificates import PAIRS, Certificates, check_purpose, names_in, trusted_by
+from requorum.problems import Problem
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.volume import Volume
+
+_SERVER = PAIRS["server"]
+_PEER = PAIRS["peer"]
+_KEY_MISMATCH = "does not match public key"
+_CORRECT = (
+    "Correct it in the Secret or volume that the pod mounts, and rerun. "
+    "The kubelet starts a failed container again within five minutes."
+)
+
+
+def check_certificates_fit(survey: Survey, volumes: Mapping[str, Volume]) -> list[Problem]:
+    """Return what is wrong with the CA, key, names and usages of the members that do not serve."""
+    files = {name: volume.certificates.read for name, volume in volumes.items() if volume.certificates}
+    authorities = []
+    for certificates in files.values():
+        authorities += certificates.certificates_in(_PEER.ca)
+    problems: list[Problem] = []
+    for replica in survey.failed:
+        if replica.name in files:
+            problems += _check_member(replica, files[replica.name], authorities)
+    return list(dict.fromkeys(replace(problem, remedy=_CORRECT) for problem in problems))
+
+
+def _check_member(replica: Replica, files: Certificates, authorities: Sequence[x509.Certificate]) -> Iterator[Problem]:
+    name = replica.name
+    if not replica.is_running and any(_KEY_MISMATCH in error for error in replica.log.errors):
+        yield Problem("certificate-key-mismatch", name, "etcd has exited because a key does not match its certificate.")
+
+    file = files.file(_SERVER.cert)
+    chain = files.certificates_in(_SERVER.cert)
+    if file and chain:
+        yield from check_purpose(name, file.path, chain[0], _SERVER.usages, ())
+
+    file = files.file(_PEER.cert)
+    chain = files.certificates_in(_PEER.cert)
+    if not file or not chain:
+        return
+    settings = replica.settings
+    verifies_clients = settings.values.get(_PEER.ca) or settings.is_on("peer-client-cert-auth")
+    is_also_client = verifies_clients and not settings.values.get("peer-client-cert-file")
+    hosts = []
+    if settings.peer_host and names_in(chain[0]):  # Without a SAN, an etcd built with an old Go accepts the CN.
+        hosts.append(settings.peer_host.rstrip("."))
+    yield from check_purpose(name, file.path, chain[0], _PEER.usages if is_also_client else _SERVER.usages, hosts)
+    if authorities and chain[0] not in authorities and not trusted_by(chain, authorities):
+        yield Problem("certificate-untrusted", name, f"{file.path} is not signed by a CA in `{_PEER.ca}`.")
