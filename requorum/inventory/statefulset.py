@@ -11,7 +11,9 @@ from typing import ClassVar
 
 import yaml
 
+from requorum.etcd.config.resolve import is_setting
 from requorum.inventory import Inventory
+from requorum.inventory.hints import likely_meant
 from requorum.inventory.login import read_auth
 from requorum.inventory.model import Etcd
 from requorum.inventory.problem import Problems
@@ -23,10 +25,22 @@ from requorum.inventory.schema import (
     required_field,
 )
 from requorum.inventory.value import Value
+from requorum.parsing.secrets import HARMLESS_SETTINGS
 
 TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
-_FIELDS = ("context", "server", "namespace", "name", "tools_image", "settings")
+_FIELDS = ("context", "server", "namespace", "name", "tools_image", "settings", "observed")
+_OF_OTHER_PROGRAMS = ("bin-dir", "disaster-recovery", "etcdctl-endpoints")
 _OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
+
+
+@dataclass(frozen=True)
+class Observed:
+    """The settings that `init` has seen, for a later command that cannot see them."""
+
+    revision: str
+    """That of the pod template at the time."""
+    settings: Mapping[str, str]
+    """An empty one is known not to be set."""
 
 
 @dataclass(frozen=True)
@@ -41,7 +55,8 @@ class Target:
     tools_image: str = ""
     """An image with a static BusyBox, for an etcd image without a shell."""
     settings: Mapping[str, str] = field(default_factory=dict)
-    """The settings of etcd that the pod template does not show, by the name of their flag."""
+    """The settings of etcd that the operator gives, by the name of their flag."""
+    observed: Observed | None = None
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
@@ -98,6 +113,7 @@ def _read_target(section: Value) -> Target:
     for name in ("context", "namespace", "name"):
         required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
     settings = _read_settings(fields.pop("settings", None))
+    observed = _read_observed(fields.pop("observed", None))
     texts = {name: value.text() or "" for name, value in fields.items()}
     for name in ("namespace", "name"):
         if texts.get(name) and not is_object_name(texts[name]):
@@ -109,6 +125,7 @@ def _read_target(section: Value) -> Target:
         server=texts.get("server", ""),
         tools_image=texts.get("tools_image", ""),
         settings=settings,
+        observed=observed,
     )
 
 
@@ -120,7 +137,27 @@ def _read_settings(section: Value | None) -> dict[str, str]:
             "a mapping of etcd's flags to their values", "write `data-dir: /var/lib/etcd` below it, indented"
         )
         return {}
-    return {flag.lstrip("-"): value.text() or "" for flag, value in section.entries().items()}
+    settings = {}
+    for written, value in section.entries().items():
+        flag = written.lstrip("-").lower().replace("_", "-").removeprefix("etcd-")
+        if flag in settings:
+            value.reject_key(written, "each setting once", "remove one of them", f"a second `{flag}`")
+        elif is_setting(flag) or flag in _OF_OTHER_PROGRAMS:
+            settings[flag] = value.text() or ""
+        else:
+            meant = likely_meant(flag, sorted(HARMLESS_SETTINGS))
+            fix = f"write `{meant}`" if meant else "remove it, because Requorum does not use it"
+            value.reject_key(written, "one of etcd's flags", fix, f"`{written}`")
+    return settings
+
+
+def _read_observed(section: Value | None) -> Observed | None:
+    if section is None or section.is_empty:
+        return None
+    fields = section.fields(("revision", "settings", "unset")) or {}
+    settings = _read_settings(fields.pop("settings", None))
+    texts = {name: value.text() or "" for name, value in fields.items()}
+    return Observed(texts.get("revision", ""), dict.fromkeys(texts.get("unset", "").split(), "") | settings)
 
 
 def _read_etcd(section: Value | None, base_dir: Path) -> Etcd:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import suppress
 from dataclasses import replace
 
 from requorum.audit.journal.records import HostSurveyed, MemberState, VerdictGiven
@@ -20,13 +21,16 @@ from requorum.problems import Problem
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pod_files import survey_certificates
 from requorum.statefulset.data.snapshot import choose_bump
+from requorum.statefulset.facts.settings import LOCAL_PEER_URL
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
+from requorum.statefulset.rules.causes import find_pod_cause
 from requorum.statefulset.rules.clocks import check_clocks
 from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes
 from requorum.statefulset.rules.misplaced import describe_misplaced_data
-from requorum.statefulset.rules.work import Work
+from requorum.statefulset.rules.traps import find_unknown_settings
+from requorum.statefulset.rules.work import RefusalError, Work
 from requorum.statefulset.run import StatefulSetRun
 
 SETTLE_SECONDS = 40
@@ -37,7 +41,7 @@ def examine_statefulset(run: StatefulSetRun) -> None:
     """Raises RemoteError and DecisionError."""
 
     def find_unsettled() -> str:
-        survey = run.session.surveyor.survey()
+        survey = _complete_from_volumes(run, run.session.surveyor.survey())
         if run.request.decisions.lost or survey.marker:
             survey = replace(survey, has_ordinals=run.session.kubectl.has_ordinals())
         _adopt_survey(run, survey)
@@ -50,6 +54,25 @@ def examine_statefulset(run: StatefulSetRun) -> None:
         run.certificates = survey_certificates(run.session.surveyor, run.survey)
     run.session.temporary.dismiss()
     run.surveyed_at = time.monotonic()
+
+
+def _complete_from_volumes(run: StatefulSetRun, survey: Survey) -> Survey:
+    """Look in the members' data for what neither a log nor a pod has shown, such as a peer URL."""
+    unknown = find_unknown_settings(survey)
+    has_default_url = any(replica.settings.peer_urls == (LOCAL_PEER_URL,) for replica in survey.failed)
+    if run.mode in ("checks", "abort") or not survey.failed or "data-dir" in unknown:
+        return survey
+    if not unknown and not has_default_url:
+        return survey
+    mountable = []
+    for replica in survey.replicas.values():
+        if replica.claims and replica.name not in survey.fenced and not find_pod_cause(survey, replica):
+            mountable.append(replica)
+    run.inspector.use(survey)
+    with suppress(RefusalError):  # The diagnosis meets it again, and reports it.
+        for name, volume in run.inspector.volumes(mountable).items():
+            run.session.surveyor.observer.observe_volume(name, volume)
+    return run.session.surveyor.survey()
 
 
 def _adopt_survey(run: StatefulSetRun, survey: Survey) -> None:
@@ -117,6 +140,7 @@ def record_members(run: StatefulSetRun) -> None:
         found = describe_replica(replica, run.volumes.get(replica.name))
         found["node"] = replica.pod.node if replica.pod else ""
         found["claims"] = ", ".join(replica.claims)
+        found["settings"] = lines(*replica.settings.describe())
         found["log"] = lines(*replica.log.errors)
         pairs = tuple((label, text) for label, text in found.items() if text)
         run.journal.add(HostSurveyed(replica.name, not replica.node_error, pairs, state))

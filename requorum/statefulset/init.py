@@ -1,4 +1,4 @@
-"""Write the inventory for `requorum init --statefulset`. Nothing in the cluster is created or changed."""
+"""Write the inventory for `requorum init --statefulset`. It changes nothing, but may read settings through a pod."""
 
 from __future__ import annotations
 
@@ -13,14 +13,23 @@ from requorum import invocation
 from requorum.diagnosis.wording import command, lines
 from requorum.init import output
 from requorum.init.errors import InitError, MemberListError
-from requorum.inventory.statefulset import Target, is_object_name
+from requorum.inventory.statefulset import Observed, Target, is_object_name
 from requorum.plugin.output.layout import labelled
-from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
-from requorum.statefulset.access.permissions import TO_CHECK, check_permissions, read_server, require_access
+from requorum.statefulset.access.permissions import (
+    TO_CHECK,
+    TO_READ_DATA,
+    check_permissions,
+    read_server,
+    require_access,
+)
+from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.surveyor import Surveyor
-from requorum.statefulset.rules.traps import check_owner, check_settings
+from requorum.statefulset.facts.observations import Observation, generalize
+from requorum.statefulset.facts.settings import Source
+from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.rules.traps import check_owner, check_settings, find_unknown_settings
 
 
 def init_statefulset(reference: str, context: str | None, tools_image: str, cluster: str, path: Path) -> str:
@@ -31,16 +40,17 @@ def init_statefulset(reference: str, context: str | None, tools_image: str, clus
     output.require_creatable(path)
     try:
         target = _locate(Target(context or "", namespace, name, tools_image=tools_image))
-        text = _render(target, cluster)
-        if problems := output.find_problems(text):
+        if problems := output.find_problems(_render(target, cluster)):
             raise InitError(
                 *(f"{problem.field}: expected {problem.expected}, found {problem.found}." for problem in problems)
             )
         with closing(Kubectl(target)) as kubectl:
-            findings = _inspect(kubectl)
+            missing = require_access(kubectl, TO_CHECK)
+            survey = _survey(kubectl, may_create_pods=set(missing).isdisjoint(TO_READ_DATA))
     except RemoteError as error:
         raise MemberListError(f"The StatefulSet {reference} cannot be read.", error.found, error.advice) from None
-    output.create(path, text)
+    findings = [*check_permissions(target, missing), *check_settings(survey), *check_owner(survey.workload)]
+    output.create(path, _render(replace(target, observed=_summarize(survey)), cluster))
     check = invocation.subcommand(shlex.join(["check", "-i", str(path)]))
     written = labelled(
         "written", f"{path}: cluster {cluster} is the StatefulSet {target}, in the context {target.context}."
@@ -56,10 +66,8 @@ def _locate(target: Target) -> Target:
     return replace(target, server=read_server(Kubectl(target)))
 
 
-def _inspect(kubectl: Kubectl) -> list[Problem]:
-    """Return what the operator has to add before a recovery."""
+def _survey(kubectl: Kubectl, *, may_create_pods: bool) -> Survey:
     target = kubectl.target
-    problems = check_permissions(target, require_access(kubectl, TO_CHECK))
     surveyor = Surveyor(kubectl, None)
     survey = surveyor.survey()
     running = [replica.pod for replica in survey.replicas.values() if replica.pod and replica.is_running]
@@ -68,11 +76,41 @@ def _inspect(kubectl: Kubectl) -> list[Problem]:
             "etcd's image has no shell, so Requorum needs a static BusyBox to work on the volumes.",
             "Name an image that the nodes can pull, such as `--tools-image busybox:musl`.",
         )
-    return [*problems, *check_settings(survey), *check_owner(survey.workload)]
+    if may_create_pods and not _is_enough_for_checks(survey):
+        with closing(TemporaryPods(kubectl)) as temporary:
+            return Surveyor(kubectl, None, temporary).survey()
+    return survey
+
+
+def _is_enough_for_checks(survey: Survey) -> bool:
+    flags = ("listen-client-urls", "cert-file", "quota-backend-bytes")
+    is_known = all(replica.settings.is_known(flag) for replica in survey.replicas.values() for flag in flags)
+    return is_known and not find_unknown_settings(survey)
+
+
+def _summarize(survey: Survey) -> Observed | None:
+    """Return what a check could no longer see after the logs are rotated."""
+    workload = survey.workload
+    learned = [Observation(Source.SAVED, name, workload.learned_settings(name)) for name in survey.replicas]
+    settings = learned[0].values if len(learned) == 1 else generalize(learned)
+    if workload.shows_all_settings or not settings:
+        return None
+    return Observed(workload.revision, settings)
+
+
+def _render_observed(observed: Observed) -> dict[str, object]:
+    section = {
+        "revision": observed.revision,
+        "settings": {flag: value for flag, value in observed.settings.items() if value},
+        "unset": " ".join(flag for flag, value in observed.settings.items() if not value),
+    }
+    return {name: value for name, value in section.items() if value}
 
 
 def _render(target: Target, cluster: str) -> str:
     section = {name: value for name, value in asdict(target).items() if value}
+    if target.observed:
+        section["observed"] = _render_observed(target.observed)
     comment = (
         "# kubectl must know this context, through KUBECONFIG or ~/.kube/config. The current context is never used.\n"
     )

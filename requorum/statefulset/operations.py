@@ -77,6 +77,8 @@ class Operations:
             deleted_claims=deleted_claims,
             replacements=tuple(replacements.values()),
             rebuild=run.work.rebuild,
+            settings={name: workload.learned_settings(name) for name in run.survey.replicas},
+            template=workload.revision,
         )
         return [WriteMarker(CONTROL_NODE, workload, marker), RemoveReaders(CONTROL_NODE, workload)]
 

@@ -81,16 +81,16 @@ def resolve(
 
 def follow(commands: Iterable[Command], files: Files, version: str, owner: str, key: str) -> Start:
     """Return the one start of etcd that the commands lead to. They are the `key` of `owner`. Raises ConfigError."""
-    found = [one for command in commands for one in _etcd_commands(command, files, _MAX_DEPTH)]
+    found = [one for command in commands for one in etcd_commands(command, files)]
     if not found:
         raise NotEtcdError(f"Requorum cannot follow the {key} of {owner} to an etcd member.")
     if len(found) > 1:
         places = " and ".join(files.where(one.words[0]) for one in found)
         raise ConfigError(f"{owner} can start etcd in several ways, and Requorum cannot determine which: {places}.")
     command = found[0]
-    flags = dict(_flags(command.words[1:], files))
+    flags = dict(read_flags(command.words[1:], files))
     named = {setting_of(key): value._replace(spelling=key) for key, value in command.environment.items()}
-    variables = {name: value for name, value in named.items() if name in flags or _is_setting(name)}
+    variables = {name: value for name, value in named.items() if name in flags or is_setting(name)}
     settings = variables | flags
     ignores_variable = bool(version) and not capabilities(version).reads_config_file_variable
     reference = (flags if ignores_variable else settings).get("config-file")
@@ -101,7 +101,7 @@ def follow(commands: Iterable[Command], files: Files, version: str, owner: str, 
     return Start(files, command, flags, variables, path, settings)
 
 
-def _is_setting(name: str) -> bool:
+def is_setting(name: str) -> bool:
     """Return whether etcd has such a setting. Operators also name their own variables `ETCD_*`, such as `ETCD_OPTS`."""
     return name in HARMLESS_SETTINGS or bool(_OTHER_SETTINGS.fullmatch(name))
 
@@ -120,14 +120,14 @@ def _config_path(command: Command, reference: Traced, files: Files) -> str:
     )
 
 
-def _etcd_commands(command: Command, files: Files, depth: int) -> Iterator[Command]:
+def etcd_commands(command: Command, files: Files, depth: int = _MAX_DEPTH) -> Iterator[Command]:
     """Yield each start of an etcd member that a command leads to."""
     if not command.words or depth == 0:
         return
     inner = _commands_run_by(command, files)
     if inner is not None:
         for one in inner:
-            yield from _etcd_commands(one, files, depth - 1)
+            yield from etcd_commands(one, files, depth - 1)
     elif _is_etcd(command) and not any(plain(word) in _NOT_A_MEMBER for word in command.words[1:2]):
         yield command
 
@@ -198,7 +198,7 @@ def _launched(command: Command, files: Files) -> list[Command]:
     return []
 
 
-def _flags(words: Sequence[Traced], files: Files) -> Iterator[tuple[str, Value]]:
+def read_flags(words: Sequence[Traced], files: Files) -> Iterator[tuple[str, Value]]:
     """Yield each flag. etcd refuses any other argument, so a flag that no value follows is a boolean one."""
     at = 0
     while at < len(words):

@@ -151,6 +151,11 @@ class Kubectl:
         query = f"container={pod.container['name']}&timestamps=true&tailLines=300&previous={str(previous).lower()}"
         return self._send("GET", f"{self._core}/pods/{pod.name}/log?{query}", None, seconds=15)
 
+    def read_log_start(self, pod: Pod, *, previous: bool = False) -> Response:
+        """Return the beginning of a container's log, which is that of its output unless the log was rotated."""
+        query = f"container={pod.container['name']}&limitBytes=131072&previous={str(previous).lower()}"
+        return self._send("GET", f"{self._core}/pods/{pod.name}/log?{query}", None, seconds=5)
+
     def create_pod(self, manifest: Json) -> None:
         """Create a pod, unless one has its name."""
         self.request("POST", f"{self._core}/pods", manifest, [HTTPStatus.CONFLICT])

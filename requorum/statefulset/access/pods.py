@@ -86,12 +86,13 @@ class TemporaryPods:
             self._shells[replica.name] = self._start(workload, replica.name, "reader", replica.pod or replica.holder)
         return self._shells[replica.name]
 
-    def client(self, workload: Workload, beside: Pod) -> PodShell:
+    def client(self, workload: Workload, beside: Pod | None) -> PodShell:
         """Return a pod that can run etcdctl. Raises RemoteError."""
         with self._starting_client:
             if not self._shells:
-                self._announce("A temporary pod runs etcdctl. It is removed afterwards.")
-                self._shells[""] = self._start(workload, beside.name, "client", beside)
+                self._announce("A temporary pod reads settings or runs etcdctl. It is removed afterwards.")
+                member = beside.name if beside else workload.pod_names(1)[0]
+                self._shells[""] = self._start(workload, member, "client", beside)
             return next(iter(self._shells.values()))
 
     def dismiss(self) -> None:

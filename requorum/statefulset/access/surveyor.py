@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError
 from requorum.statefulset.access.etcdctl import NO_SHELL, Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.marker import parse_marker
@@ -34,12 +35,21 @@ class Surveyor:
     temporary: TemporaryPods | None = None
     """None if no pod may be created."""
 
+    @cached_property
+    def observer(self) -> Observer:
+        return Observer(self.kubectl, self.temporary)
+
     def survey(self, skipped: Collection[str] = ()) -> Survey:
         """Read the StatefulSet and ask its members, except for those in `skipped`."""
         pods = self.kubectl.pods()
         claims = self.kubectl.claims()
         workload = self.kubectl.workload()
         marker = parse_marker(workload)
+        possible = workload.pod_names(MAX_MEMBERS)
+        self.observer.observe(workload, [pods[name] for name in possible if name in pods and name not in skipped])
+        if not skipped:
+            self.observer.observe_template(workload)
+        workload = self.observer.attach(workload, possible)
 
         def read(name: str) -> Replica:
             own_claims = {claim: claims.get(claim) for claim in workload.claim_names(name)}
@@ -55,12 +65,27 @@ class Surveyor:
         replicas = read_each(workload.pod_names(count), read)
         if record is None and workload.replicas and any(replica.is_serving for replica in replicas.values()):
             replicas = {name: replicas[name] for name in workload.pod_names(workload.replicas)}
-        survey = self._compare(Survey(workload, replicas, marker))
+        survey = self._compare(self._use_member_lists(Survey(workload, replicas, marker)))
         return replace(
             survey, dns_error=self._try_dns(survey, skipped), has_restore_list=self._has_restore_list(survey)
         )
 
+    def _use_member_lists(self, survey: Survey) -> Survey:
+        for replica in survey.serving:
+            if replica.status and replica.members:
+                self.observer.observe_members(replica.name, replica.status.member_id, replica.members.members)
+        workload = self.observer.attach(survey.workload, survey.replicas)
+        replicas = {
+            name: replace(replica, settings=workload.settings(name)) for name, replica in survey.replicas.items()
+        }
+        return replace(survey, workload=workload, replicas=replicas, settings_obstacle=self.observer.obstacle)
+
     def etcdctl(self, workload: Workload, pod: Pod) -> Etcdctl:
+        settings = workload.settings(pod.name, pod)
+        lacks_certificate = settings.client_url().startswith("https:") and not settings.is_known("cert-file")
+        if lacks_certificate or not settings.is_known("listen-client-urls"):  # A new pod may have logged them by now.
+            self.observer.observe(workload, [pod])
+            workload = self.observer.attach(workload, [pod.name])
         relay = partial(self.temporary.client, workload, pod) if self.temporary else None
         return Etcdctl(self.kubectl, pod, workload.settings(pod.name, pod), self.auth, relay)
 

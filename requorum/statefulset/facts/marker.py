@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from requorum.statefulset.facts.annotations import Stored, parse_annotation
@@ -100,6 +100,10 @@ class Marker(Stored):
     is_past_no_return: bool = False
     fence: Fence | None = None
     """The fence before the recovery."""
+    settings: dict[str, dict[str, str]] = field(default_factory=dict)
+    """What was observed of each pod's settings. A resumed run has neither the pods nor their logs."""
+    template: str = ""
+    """The revision of the template to which those settings belong."""
 
 
 def parse_marker(workload: Workload) -> Marker | None:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.annotations import parse_annotation
 from requorum.statefulset.facts.fence import FENCE, Fence
-from requorum.statefulset.facts.settings import Json, Settings, read_settings
+from requorum.statefulset.facts.launch import describe_pod, expand_references, read_manifest
+from requorum.statefulset.facts.observations import Observation, combine
+from requorum.statefulset.facts.settings import BIN_DIR, DEFAULTS, Json, Settings, Source
 
 OWNER_LABEL = "requorum/statefulset"
 """Marks Requorum's own pods. Its value is the name of the StatefulSet."""
@@ -112,6 +114,11 @@ class Pod(KubernetesObject):
         return str(self.status.get("podIP", ""))
 
     @property
+    def revision(self) -> str:
+        """The revision of the template from which it was made."""
+        return self.labels.get(REVISION_LABEL, "")
+
+    @property
     def is_ours(self) -> bool:
         return OWNER_LABEL in self.labels
 
@@ -181,6 +188,8 @@ class Workload(KubernetesObject):
     """The StatefulSet."""
 
     target: Target
+    observed: tuple[Observation, ...] = field(default=(), repr=False)
+    """What is known about the members' settings, beyond the manifest."""
 
     @property
     def replicas(self) -> int:
@@ -239,12 +248,45 @@ class Workload(KubernetesObject):
         return sum(self.settings(name).name in listed for name in self.pod_names(len(listed)))
 
     def settings(self, name: str, pod: Pod | None = None) -> Settings:
-        """Return the settings that the template gives a member or, with `pod`, those that it has now."""
-        fields = {"metadata.name": name, "metadata.namespace": self.target.namespace}
+        """Return the settings with which a member would start or, with `pod`, those that it has now."""
+        container = pod.container if pod else self.container
+        revision = pod.revision if pod else self.revision
+        fields = self.pod_fields(name, pod)
+        launch = read_manifest(container, fields)
+        given = {flag: expand_references(text, container, fields) for flag, text in self.target.settings.items()}
+        observed = [
+            Observation(Source.INVENTORY, name, given),
+            Observation(Source.TEMPLATE, name, launch.values, revision, variables=launch.variables),
+            *self.observed,
+        ]
         if pod is None:
-            return read_settings(self.container, fields, self.target.settings)
-        fields["status.podIP"] = pod.address
-        return read_settings(pod.container, fields, self.target.settings)
+            return combine(observed, name, revision, pod_uid="", address="")
+        return combine(observed, name, revision, pod.uid, pod.address)
+
+    def pod_fields(self, name: str, pod: Pod | None = None) -> dict[str, str]:
+        manifest = pod.manifest if pod else self.spec["template"]
+        return describe_pod(manifest["metadata"], name, self.target.namespace)
+
+    @property
+    def shows_all_settings(self) -> bool:
+        """The manifest and the inventory leave nothing to read inside a pod."""
+        [first] = self.pod_names(1)
+        settings = replace(self, observed=()).settings(first)
+        return all(map(settings.is_known, DEFAULTS)) and not self.container.get("envFrom")
+
+    def learned_settings(self, name: str) -> dict[str, str]:
+        """Return the settings of a member that the manifest and the inventory alone would not give."""
+        settings = self.settings(name)
+        shown = replace(self, observed=()).settings(name)
+        learned = {}
+        for flag in (*DEFAULTS, BIN_DIR):
+            if settings.is_known(flag) and settings.values[flag] != shown.values.get(flag):
+                learned[flag] = settings.values[flag]
+        if (
+            shown.is_known("quota-backend-bytes") and shown.quota == settings.quota
+        ):  # etcd logs its default as a number.
+            learned.pop("quota-backend-bytes", None)
+        return learned
 
     def volumes(self, name: str) -> dict[str, Json]:
         """Return the volumes of a member's pod, including its claims."""

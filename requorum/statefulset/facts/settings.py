@@ -1,4 +1,4 @@
-"""Read etcd's settings from the command and the environment of its container."""
+"""The settings of a member, each with its source."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -15,16 +16,40 @@ Json = dict[str, Any]
 """A Kubernetes object, or a part of one."""
 
 UNKNOWN = "$?"
-"""Stands for the value of a variable that only the running pod has, such as one from a Secret."""
-_REFERENCE = re.compile(r"\$\((\w+)\)|\$\{(\w+)\}|\$(\w+)")
-_WORD = r"""((?:"[^"]*"|'[^']*'|[^\s;&|\\"'])+)"""
-_FLAG = re.compile(rf"""(?<![^\s"'])--?([a-z][a-z-]+)(?:(?:=|[ \t]+(?!-)){_WORD})?""")
-_ASSIGNMENT = re.compile(rf"(?:^|[;&]|-e?c |export )\s*([A-Za-z_]\w*)={_WORD}", re.MULTILINE)
-_COMMENT = re.compile(r"(?:^|\s)#.*$", re.MULTILINE)
-_BACKTICKS = re.compile("`([^`]*)`")
-_PROGRAM = re.compile(r"(?<!\S)(/\S+)/etcd(?=[\s\\]+-|\s*$)")
+"""Stands for a value, or a part of one, that no source shows."""
+POD_NAME = "$HOSTNAME"
+POD_IP = "$POD_IP"
+BIN_DIR = "bin-dir"
+"""Is kept among the settings, although etcd has no such flag."""
+LOCAL_PEER_URL = "http://localhost:2380"
+BOOTSTRAP_FLAGS = ("initial-cluster", "initial-advertise-peer-urls")
+_TLS_FLAGS = ("cert-file", "key-file", "client-cert-file", "client-key-file", "trusted-ca-file", "auto-tls")
+DEFAULTS = {
+    "name": "default",
+    "listen-client-urls": "http://localhost:2379",
+    **dict.fromkeys(("data-dir", "wal-dir", "quota-backend-bytes", "force-new-cluster", *BOOTSTRAP_FLAGS), ""),
+    **{f"{prefix}{flag}": "" for prefix in ("", "peer-") for flag in _TLS_FLAGS},
+}
+"""The settings that Requorum uses, as they are if nothing sets them."""
 BITNAMI_VOLUME = "/bitnami/etcd"
-_ANY_ADDRESS = ("0.0.0.0", "::", "localhost")
+_ANY_ADDRESS = ("0.0.0.0", "::")
+_LOOPBACK = ("localhost", "127.0.0.1", "::1")
+_LISTEN_URL = re.compile(r"(https?)://\[?(.*?)\]?:(\d+)/?")
+
+
+class Source(Enum):
+    """Where a setting was seen. Among sources of one kind, an earlier one is preferred."""
+
+    INVENTORY = "the inventory"
+    LOG = "etcd's log"
+    PROCESS = "etcd's process"
+    MARKER = "the marker"
+    OTHER_MEMBERS = "the other members"
+    TEMPORARY_POD = "a pod with the template's variables and mounts"
+    CONTAINER = "the container's variables and files"
+    TEMPLATE = "the pod template"
+    DATA = "the member's data"
+    SAVED = "what `init` has saved"
 
 
 @dataclass(frozen=True)
@@ -35,20 +60,41 @@ class Settings:
     """By the name of their flag. A value that could not be resolved contains a dollar sign."""
     variables: frozenset[str] = frozenset()
     """The names in the container's environment."""
-    bin_dir: str = ""
-    """The directory of etcd's programs; empty if they are in PATH."""
+    sources: Mapping[str, Source] = field(default_factory=dict, repr=False)
 
     def get(self, flag: str, default: str = "") -> str:
-        """Return a setting. It is empty if it is set to something unknown."""
-        value = self.values.get(flag, default)
+        """Return a setting, or `default` if it is not set. It is empty if it is unknown."""
+        value = self.values.get(flag) or default
         return "" if "$" in value else value
+
+    def is_known(self, flag: str) -> bool:
+        """Return whether a source shows a setting's value, or that it is not set."""
+        value = self.values.get(flag, UNKNOWN)
+        if flag == "listen-client-urls":
+            return any("$" not in address.replace(POD_IP, "") for _, address, _ in self._listeners)
+        return "$" not in value
+
+    def describe(self) -> list[str]:
+        """Return a line for each setting that is set, with its source, and one for those that are unknown."""
+        described = []
+        for flag in DEFAULTS:
+            if self.is_known(flag) and self.values[flag]:
+                described.append(f"{flag}={self.values[flag]}, from {self.sources[flag].value}")
+        if unknown := [flag for flag in DEFAULTS if not self.is_known(flag)]:
+            described.append(f"unknown: {', '.join(unknown)}")
+        return described
+
+    @property
+    def bin_dir(self) -> str:
+        """The directory of etcd's programs; empty if they are in PATH."""
+        return self.get(BIN_DIR)
 
     def is_on(self, flag: str) -> bool:
         return self.get(flag).lower() in ("true", "yes", "1")
 
     @property
     def name(self) -> str:
-        return self.get("name", "default")
+        return self.get("name")
 
     @property
     def data_dir(self) -> str:
@@ -75,7 +121,7 @@ class Settings:
         """The member's URLs in the member list."""
         if listed := self.initial_cluster.get(self.name):
             return tuple(listed)
-        advertised = self.get("initial-advertise-peer-urls", "http://localhost:2380")
+        advertised = self.get("initial-advertise-peer-urls", LOCAL_PEER_URL)
         return tuple(filter(None, advertised.split(",")))
 
     @property
@@ -84,16 +130,29 @@ class Settings:
         for url in self.peer_urls:
             with suppress(ValueError):
                 host = urlsplit(url).hostname
-                if host and host not in (*_ANY_ADDRESS, "127.0.0.1"):
+                if host and host not in (*_ANY_ADDRESS, *_LOOPBACK):
                     return host
         return ""
 
+    @property
+    def _listeners(self) -> list[tuple[str, ...]]:
+        """The scheme, address and port of each client listener."""
+        urls = self.values.get("listen-client-urls", "").split(",")
+        return [parts.groups() for url in urls if (parts := _LISTEN_URL.fullmatch(url.strip()))]
+
     def client_url(self, host: str = "") -> str:
-        """Return the URL of the client port on a host. Without a host, it is the one to use inside the pod."""
-        listened = self.values.get("listen-client-urls", "").split(",")[0]
-        parts = re.fullmatch(r"(https?)://\[?(.*?)\]?:(\d+)/?", listened)
-        scheme, address, port = parts.groups() if parts else ("http", "localhost", "2379")
-        if address in _ANY_ADDRESS or "$" in address:
+        """Return the URL of the client port on a host. Without a host, it is the one to use inside the pod.
+
+        If no listener is known, this is etcd's default. An answer from there counts, but a failure means nothing.
+        """
+
+        def rank(listener: tuple[str, ...]) -> tuple[bool, bool]:
+            scheme, address, _ = listener
+            is_out_of_reach = address in _LOOPBACK if host else "$" in address
+            return is_out_of_reach, scheme != "https"  # Only TLS can carry a login by certificate.
+
+        scheme, address, port = min(self._listeners, key=rank, default=("http", "localhost", "2379"))
+        if address in (*_ANY_ADDRESS, "localhost") or "$" in address:
             address = "127.0.0.1"
         address = host or address
         if ":" in address:
@@ -108,63 +167,3 @@ class Settings:
     def has_root_password(self) -> bool:
         """The pod has root's password, as in Bitnami's chart."""
         return not self.variables.isdisjoint(("ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"))
-
-
-def read_settings(container: Json, pod_fields: Mapping[str, str], overrides: Mapping[str, str]) -> Settings:
-    """Return the settings that a container gives etcd, directly or in a shell script.
-
-    Args:
-        pod_fields: The values of the downward API, such as `metadata.name`.
-        overrides: The settings in the inventory.
-    """
-    variables = _read_environment(container, pod_fields)
-    names = frozenset(variables)
-    script = " ".join([*container.get("command", ()), *container.get("args", ())])
-    script = _BACKTICKS.sub(r"$(\1)", _COMMENT.sub("", script))
-    for name, word in _ASSIGNMENT.findall(script):
-        variables[name] = _expand(_unquote(word), variables)
-
-    values = {}
-    if any(mount["mountPath"] == BITNAMI_VOLUME for mount in container.get("volumeMounts", ())):
-        values["data-dir"] = f"{BITNAMI_VOLUME}/data"
-    for name, value in variables.items():
-        if name.startswith(("ETCD_", "ETCDCTL_")) and value:
-            values[name.removeprefix("ETCD_").lower().replace("_", "-")] = value
-    values |= _read_flags(script, variables)
-    if "config-file" in values:  # etcd then ignores its flags and variables.
-        values["data-dir"] = UNKNOWN
-    for flag, value in overrides.items():
-        values[flag] = _expand(value, variables)
-
-    directories = [path for path in _PROGRAM.findall(script) if f"{path}/etcd" not in values.values()]
-    return Settings(values, names, bin_dir="".join(directories[-1:]))
-
-
-def _read_flags(script: str, variables: Mapping[str, str]) -> dict[str, str]:
-    """A script may start etcd in several branches. If they disagree on where the data is, that is unknown."""
-    flags: dict[str, str] = {}
-    for flag, word in _FLAG.findall(script):
-        value = _expand(_unquote(word), variables) or "true"
-        if flag in ("data-dir", "wal-dir", "name") and flags.get(flag, value) != value:
-            value = UNKNOWN
-        flags[flag] = value
-    return flags
-
-
-def _read_environment(container: Json, pod_fields: Mapping[str, str]) -> dict[str, str]:
-    variables = dict.fromkeys(("HOSTNAME", "hostname"), pod_fields["metadata.name"])
-    for entry in container.get("env", ()):
-        if "valueFrom" in entry:
-            path = entry["valueFrom"].get("fieldRef", {}).get("fieldPath", "")
-            variables[entry["name"]] = pod_fields.get(path) or UNKNOWN
-        else:
-            variables[entry["name"]] = _expand(entry.get("value", ""), variables)
-    return variables
-
-
-def _expand(text: str, variables: Mapping[str, str]) -> str:
-    return _REFERENCE.sub(lambda reference: variables.get("".join(reference.groups("")), UNKNOWN), text)
-
-
-def _unquote(word: str) -> str:
-    return word.replace('"', "").replace("'", "")

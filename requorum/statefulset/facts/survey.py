@@ -84,6 +84,8 @@ class Survey:
     """`RESTORE_LIST` exists, or could not be looked for."""
     has_ordinals: bool = True
     """Kubernetes supports `ordinals.start`."""
+    settings_obstacle: str = ""
+    """Why no temporary pod could read the template's variables and files."""
 
     @property
     def target(self) -> Target:

@@ -19,23 +19,32 @@ from requorum.statefulset.rules.causes import claim_being_deleted
 GUIDE = bundle.shown("docs/guides/statefulset.md")
 
 
-def check_settings(survey: Survey) -> Iterator[Problem]:
-    """Yield a problem if the template does not show where the data is, or who the members are."""
+def find_unknown_settings(survey: Survey) -> set[str]:
+    """Return what is missing to know where the data is, and who the members are."""
     unknown = set()
     all_settings = [replica.settings for replica in survey.replicas.values()]
     for settings in all_settings:
         if not settings.data_dir.startswith("/"):
             unknown.add("data-dir")
-        if "wal-dir" in settings.values and not settings.get("wal-dir").startswith("/"):
+        if not settings.is_known("wal-dir") or not settings.get("wal-dir", "/").startswith("/"):
             unknown.add("wal-dir")
         if not settings.name or sum(other.name == settings.name for other in all_settings) > 1:
             unknown.add("name")
         if not settings.peer_urls or sum(other.peer_urls == settings.peer_urls for other in all_settings) > 1:
             unknown.add("initial-advertise-peer-urls")
-    if unknown:
-        summary = f"The pod template does not show a fixed value of these settings: {', '.join(sorted(unknown))}."
+    return unknown
+
+
+def check_settings(survey: Survey) -> Iterator[Problem]:
+    if unknown := find_unknown_settings(survey):
+        summary = f"Neither etcd's log nor the pods show a fixed value of these settings: {', '.join(sorted(unknown))}."
         remedy = "Give them under `statefulset.settings` in the inventory. `$HOSTNAME` stands for the pod's name."
+        if "wal-dir" in unknown:
+            remedy += " The usual `wal-dir` is `member/wal` in the data directory."
+        if survey.settings_obstacle:
+            summary += f" A temporary pod could not read the template's variables and files: {survey.settings_obstacle}"
         yield Problem("config-setting-missing", "", summary, remedy)
+    all_settings = [replica.settings for replica in survey.replicas.values()]
     is_forced = len(all_settings) > 1 and all_settings[0].is_on("force-new-cluster")
     if is_forced and all(replica.claims for replica in survey.replicas.values()):  # Other pods are never started.
         summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."

@@ -100,3 +100,18 @@ def test_each_kind_of_inventory_collects_only_its_own_steps(text, folder, tmp_pa
             assert collected
             assert collected == set((root / folder).glob("test_*.py"))
             assert not is_ignored(root / folder)
+
+
+@pytest.mark.parametrize("name", ["data_dir", "ETCD_DATA_DIR", "--data-dir"])
+def test_a_setting_may_be_spelled_like_a_variable(name):
+    assert read(f"{MINIMAL}  settings: {{{name}: /data}}\n").target.settings == {"data-dir": "/data"}
+
+
+def test_a_misspelled_setting_is_refused():
+    with pytest.raises(InventoryError, match="`data-dir`"):
+        read(f"{MINIMAL}  settings: {{data-dri: /data}}\n")
+
+
+def test_what_init_has_observed_is_read():
+    observed = read(f"{MINIMAL}  observed: {{revision: r, settings: {{name: a}}, unset: wal-dir}}\n").target.observed
+    assert (observed.revision, observed.settings) == ("r", {"name": "a", "wal-dir": ""})

@@ -106,3 +106,23 @@ def test_a_sidecar_is_not_taken_for_etcd():
 
 def test_the_first_ordinal_need_not_be_zero():
     assert workload(spec={"ordinals": {"start": 4}}).pod_names(2) == ("etcd-4", "etcd-5")
+
+
+def test_quoted_flags():
+    settings = from_script('exec "etcd" "--name=$(POD)" "--data-dir=/data"')
+    assert (settings.name, settings.data_dir) == ("etcd-1", "/data")
+
+
+def test_a_variable_from_an_annotation():
+    service = {"name": "SERVICE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.annotations['service']"}}}
+    chart = workload(
+        args=["--initial-advertise-peer-urls=http://$(POD).$(SERVICE):2380"], env=[*environment(), service]
+    )
+    chart.spec["template"]["metadata"]["annotations"] = {"service": "peers"}
+    assert chart.settings("etcd-1").peer_urls == ("http://etcd-1.peers:2380",)
+
+
+def test_unknown_options_leave_the_other_settings_unknown():
+    settings = from_script("exec etcd --data-dir /data $OPTIONS")
+    assert settings.data_dir == "/data"
+    assert not settings.is_known("wal-dir")

@@ -1,0 +1,103 @@
+"""Read the settings that etcd logs when it starts. etcd 3.4 logs fewer of them with its default logger."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+_TEXT_RECORD = re.compile(r"\d{4}-\d\d-\d\d [\d:.]+ [A-Z] \| [\w/]+: (.+)")
+_VARIABLE = "recognized and used environment variable"
+_JSON_FIELDS = ("name", "data-dir", "wal-dir", "listen-client-urls", "initial-advertise-peer-urls")
+_TEXT_FIELDS = {
+    "name": "name",
+    "data dir": "data-dir",
+    "dedicated WAL dir": "wal-dir",
+    "initial advertise peer URLs": "initial-advertise-peer-urls",
+}
+_TLS_PREFIXES = {"starting with client TLS": "", "ClientTLS": "", "starting with peer TLS": "peer-", "peerTLS": "peer-"}
+_TLS_FIELDS = ("cert", "key", "client-cert", "client-key", "trusted-ca")
+_CLIENT_LISTENER = re.compile(r"serving (insecure )?client requests on (\S+:\d+)")
+
+
+@dataclass
+class LoggedStart:
+    arguments: list[str] = field(default_factory=list)
+    """Empty if etcd has not logged them."""
+    variables: dict[str, str] = field(default_factory=dict)
+    effective: dict[str, str] = field(default_factory=dict)
+    """The settings that etcd has arrived at, by the name of their flag."""
+    has_config_file: bool = False
+
+
+def parse_last_start(log: str) -> LoggedStart:
+    """Return the last start in a log. A script may start a temporary etcd before the real one."""
+    start = LoggedStart()
+    for line in log.split("\n"):
+        record = _parse_record(line)
+        message = str(record.get("msg", ""))
+        loads_file = message.lower().startswith(("loaded server configuration", "loading server configuration"))
+        begins_start = loads_file or message.startswith((_VARIABLE, "Running: ", "etcd Version: "))
+        if begins_start and (start.arguments or start.effective):
+            start = LoggedStart()
+        start.has_config_file |= loads_file
+        if "level" in record:
+            with suppress(KeyError, TypeError):  # Another program may log to the same output.
+                _add_json_record(start, message, record)
+        else:
+            _add_text_record(start, message)
+    return start
+
+
+def _parse_record(line: str) -> dict[str, Any]:
+    if text := _TEXT_RECORD.match(line):
+        return {"msg": text[1]}
+    if line.startswith('{"level":'):
+        with suppress(ValueError):
+            return dict(json.loads(line))
+    return {}
+
+
+def _add_json_record(start: LoggedStart, message: str, record: dict[str, Any]) -> None:
+    if message == _VARIABLE:
+        start.variables[str(record["variable-name"])] = str(record["variable-value"])
+    elif message == "Running: ":
+        start.arguments = list(map(str, record["args"]))
+    elif message in _TLS_PREFIXES:
+        start.effective |= _parse_tls(_TLS_PREFIXES[message], str(record["tls-info"]))
+    elif message == "starting an etcd server":
+        for flag in _JSON_FIELDS:
+            value = record[flag]
+            start.effective[flag] = value if isinstance(value, str) else ",".join(value)
+        for name in ("quota-size-bytes", "quota-backend-bytes"):
+            if name in record:
+                start.effective["quota-backend-bytes"] = str(record[name])
+
+
+def _add_text_record(start: LoggedStart, message: str) -> None:
+    label, _, value = message.partition(" = ")
+    heading, _, details = message.partition(": ")
+    if message.startswith(_VARIABLE):
+        name, _, value = message.removeprefix(f"{_VARIABLE} ").partition("=")
+        start.variables[name] = value
+    elif label in _TEXT_FIELDS:
+        start.effective[_TEXT_FIELDS[label]] = value.strip()
+    elif label == "heartbeat" and "data-dir" in start.effective:  # A WAL directory would have been logged by now.
+        start.effective.setdefault("wal-dir", "")
+    elif heading in _TLS_PREFIXES:
+        start.effective |= _parse_tls(_TLS_PREFIXES[heading], details)
+    elif listener := _CLIENT_LISTENER.match(message):
+        url = f"{'http' if listener[1] else 'https'}://{listener[2]}"
+        earlier = start.effective.get("listen-client-urls")
+        start.effective["listen-client-urls"] = f"{earlier},{url}" if earlier else url
+
+
+def _parse_tls(prefix: str, description: str) -> dict[str, str]:
+    fields = dict(re.findall(r"([a-z-]+) ?= ?([^,]*)", description))
+    is_automatic = bool(re.search(r"/fixtures/(peer|client)/cert\.pem$", fields.get("cert", "")))
+    settings = {f"{prefix}auto-tls": "true" if is_automatic else ""}
+    for name in _TLS_FIELDS:
+        settings[f"{prefix}{name}-file"] = "" if is_automatic else fields.get(name, "").strip()
+    return settings

@@ -1,0 +1,106 @@
+"""What etcd and its container show comes before the template. tests/tail/test_logged_settings.py reads real logs."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from requorum.inventory.statefulset import Observed
+from requorum.statefulset.access.observer import Observer
+from requorum.statefulset.access.proxy import Response
+from requorum.statefulset.facts.marker import MARKER
+from requorum.statefulset.facts.settings import Source
+from tests.unit.statefulset.builders import PODS, TARGET, environment, marker, pod, volume, workload
+
+OPAQUE = workload(command=["/entrypoint"], args=[])
+
+
+def logged(of, *arguments, now=None):
+    """Return the StatefulSet after the crashed etcd-0 has logged these arguments in its previous container."""
+    record = json.dumps({"level": "info", "msg": "Running: ", "args": ["etcd", *arguments]})
+    kubectl = SimpleNamespace(read_log_start=lambda pod, previous=False: Response(200, record if previous else ""))
+    observer = Observer(kubectl, None)
+    observer.observe(of, [pod(0, of, waiting="CrashLoopBackOff", last_exit={"exitCode": 1})])
+    return observer.attach(now or of, PODS)
+
+
+def seen_from(shell, of):
+    observer = Observer(None, SimpleNamespace(client=lambda workload, beside: shell))
+    observer.observe_template(of)
+    return observer.attach(of, PODS)
+
+
+def test_an_unknown_setting_is_not_its_default():
+    settings = OPAQUE.settings("etcd-0")
+    assert (settings.name, settings.peer_urls) == ("", ())
+    assert not any(map(settings.is_known, ["listen-client-urls", "quota-backend-bytes", "wal-dir"]))
+
+
+def test_one_members_log_shows_the_settings_of_all():
+    known = logged(OPAQUE, "--name", "etcd-0", "--data-dir=/data/etcd-0", "--listen-client-urls=https://192.0.2.1:4001")
+    assert "data-dir=/data/etcd-0, from etcd's log" in known.settings("etcd-0").describe()
+    other = known.settings("etcd-2", pod(2, OPAQUE))
+    assert (other.name, other.data_dir, other.client_url()) == ("etcd-2", "/data/etcd-2", "https://192.0.2.3:4001")
+    assert other.sources["name"] is Source.OTHER_MEMBERS
+
+
+def test_what_belongs_to_one_pod_is_not_given_to_another():
+    known = logged(OPAQUE, "--name=alpha", "--data-dir=/data/m0", "--initial-advertise-peer-urls=http://192.0.2.1:2380")
+    assert (known.settings("etcd-1").name, known.settings("etcd-1").data_dir) == ("", "")
+    assert known.settings("etcd-0").peer_urls == ()
+
+
+def test_the_log_corrects_the_template_until_that_changes():
+    suggested = workload(command=["/entrypoint"], args=[], env=environment(ETCD_DATA_DIR="/data"))
+    assert logged(suggested, "--data-dir=/data/real").settings("etcd-1").data_dir == "/data/real"
+    changed = workload()
+    changed.manifest["status"]["updateRevision"] = "etcd-new"
+    known = logged(suggested, "--data-dir=/data/real", now=changed)
+    assert known.settings("etcd-0").data_dir == "/data/etcd"
+    assert known.settings("etcd-0", pod(0, suggested)).data_dir == "/data/real"
+
+
+def test_a_resumed_run_has_the_settings_from_the_marker():
+    known = logged(OPAQUE, "--name=etcd-0", "--data-dir=/data/real")
+    stored = marker(settings={"etcd-1": known.learned_settings("etcd-1")}, template=known.revision)
+    resumed = workload(metadata={"annotations": {MARKER: stored.text()}}, command=["/entrypoint"], args=[])
+    assert Observer(None, None).attach(resumed, PODS).settings("etcd-1").values == known.settings("etcd-1").values
+
+
+def test_the_data_has_the_name_and_the_peer_url():
+    observer = Observer(None, None)
+    observer.observe_volume("etcd-1", volume(1))
+    observer.observe_volume("etcd-2", volume(1))
+    settings = observer.attach(OPAQUE, PODS).settings("etcd-2")
+    assert (settings.name, settings.peer_urls) == ("etcd-2", ("http://etcd-2.peers:2380",))
+    assert settings.is_known("wal-dir")
+
+
+@pytest.mark.parametrize(("revision", "expected"), [(OPAQUE.revision, "/data/etcd-1"), ("etcd-old", "")])
+def test_saved_settings_of_another_template_serve_only_a_check(revision, expected):
+    saved = replace(OPAQUE, target=replace(TARGET, observed=Observed(revision, {"data-dir": "/data/$HOSTNAME"})))
+    assert Observer(None, None).attach(saved, PODS).settings("etcd-1").data_dir == "/data/etcd-1"
+    assert Observer(None, object()).attach(saved, PODS).settings("etcd-1").data_dir == expected
+
+
+def test_a_mounted_script_is_followed_to_its_file_and_never_run(shell, tmp_path, monkeypatch, records):
+    monkeypatch.setenv("FROM_CONFIG_MAP", str(tmp_path))
+    monkeypatch.setenv("ETCD_ROOT_PASSWORD", "tr0ub4dor")
+    script = tmp_path / "start.sh"
+    script.write_text(f'#!/bin/sh\ntouch {tmp_path}/ran\nexec etcd --config-file "$FROM_CONFIG_MAP/etcd.yml"\n')
+    (tmp_path / "etcd.yml").write_text("data-dir: /data/x\n\nclient-transport-security:\n  cert-file: /tls/a.crt\n")
+    settings = seen_from(shell, workload(command=[str(script)], args=[])).settings("etcd-1")
+    assert (settings.data_dir, settings.get("cert-file")) == ("/data/x", "/tls/a.crt")
+    assert settings.has_root_password
+    assert "tr0ub4dor" not in repr([records, settings.values, shell.run("settings.sh")])
+    assert not (tmp_path / "ran").exists()
+
+
+def test_variables_from_a_config_map_are_unknown_until_a_pod_shows_them(shell, monkeypatch):
+    monkeypatch.setenv("ETCD_QUOTA_BACKEND_BYTES", "123456")
+    hidden = workload(envFrom=[{"configMapRef": {"name": "etcd"}}])
+    assert not hidden.settings("etcd-1").is_known("quota-backend-bytes")
+    assert seen_from(shell, hidden).settings("etcd-1").quota == 123456
