@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
-from itertools import chain, takewhile
+from itertools import chain, compress, takewhile
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -179,6 +179,13 @@ class SnapshotStore:
         """Yield the stored records, in the order of their revisions."""
         items = scan(self._image, self._meta, self._buckets[_KEYS])
         return takewhile(lambda item: not 0 < self._up_to < revision_of(item[1])[0], items)
+
+    def live_records(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the revision and the content of each record that a compaction would keep."""
+        is_newest = bytearray(self._index.records)
+        for location in self._index.locations.between():
+            is_newest[location.number] = 1
+        return map(_key_and_value, compress(self.records(), is_newest))
 
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""

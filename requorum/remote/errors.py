@@ -73,3 +73,7 @@ class DeadlineError(RemoteError):
 
 class ConnectionLostError(RemoteError):
     """The result did not arrive. The command may or may not have run."""
+
+
+class LastingError(RemoteError):
+    """Waiting will not end this fault, so a step that polls stops at once."""

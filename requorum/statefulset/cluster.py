@@ -10,6 +10,7 @@ from requorum import invocation
 from requorum.audit.journal.records import Mode
 from requorum.audit.plan_file import Basis
 from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.wording import lines
 from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status, list_expiries
 from requorum.inventory import Inventory
@@ -18,7 +19,8 @@ from requorum.plugin.options import usage_error
 from requorum.plugin.output.layout import labelled, table
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.site.collection import SiteCollection
-from requorum.plugin.steps.step import Step
+from requorum.plugin.steps.failure import Failure
+from requorum.plugin.steps.step import INSPECT_HOST, Step
 from requorum.procedures.description import Descriptions
 from requorum.remote.control_lock import LockedError
 from requorum.request import Request
@@ -159,12 +161,21 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
 
     @property
     def extras(self) -> Extras:
-        return _JoinOrder(self.run)
+        return _PodExtras(self.run)
 
 
-class _JoinOrder(Extras):
+class _PodExtras(Extras):
     def __init__(self, run: StatefulSetRun) -> None:
         self._run = run
+
+    def explain(self, failure: Failure, *, with_log: bool) -> Failure:
+        """Exchange the general advice, which is about a host, for advice about pods."""
+        advice = lines(
+            "Run the same command again. Its survey looks for the cause. To see the state of the pods, run:",
+            self._run.inventory.target.command("get", "pods"),
+        )
+        next_steps = tuple(advice if text == INSPECT_HOST else text for text in failure.next_steps)
+        return replace(failure, next_steps=next_steps)
 
     def is_later(self, step: Step, host: str) -> bool:
         """A new claim is bound last, so that it cannot take the node to which another member's volume is tied."""

@@ -154,7 +154,7 @@ class StatefulSet:
 
         def check(name: str) -> Problem | None:
             pod = pods.get(name)
-            found = f"Its container does not run. {pod.holdup if pod else ''}"
+            found = self._session.crashes.explain(pod)
             if pod and pod.is_running:
                 try:
                     self._session.surveyor.etcdctl(self._workload, pod).revision()
@@ -170,6 +170,9 @@ class StatefulSet:
     def check_agreement(self, members: Sequence[str]) -> list[Problem]:
         """Return what keeps these members from serving the same data."""
         survey = self._session.surveyor.survey(skipped=set(self.survey.replicas) - set(members))
+        for replica in survey.failed:
+            if replica.name in members:
+                self._session.crashes.explain(replica.pod)  # This ends the wait for a container that keeps failing.
         failed = [explain_failure(survey, replica) for replica in survey.failed if replica.name in members]
         return [*failed, *check_served_data(survey)]
 

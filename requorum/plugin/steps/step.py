@@ -28,6 +28,7 @@ from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_messa
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.remote.errors import LastingError
 from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
 
@@ -341,6 +342,8 @@ class _Phase:
         context = current_step()
         host = context.host if context.host != CONTROL_NODE else CONTROL_NODE_LABEL
         advice = (self.otherwise or (FIX_AND_RERUN if context.is_site else self.default_advice),)
+        if isinstance(error, ChangeStoppedError) and isinstance(error.__cause__, LastingError):
+            error = error.__cause__
         if isinstance(error, RemoteError):
             return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))
         if isinstance(error, ChangeStoppedError):

@@ -19,6 +19,7 @@ from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismat
 from requorum.plugin.steps.step import current_step
 from requorum.problems import Problem
 from requorum.remote import RemoteError
+from requorum.remote.errors import LastingError
 
 Value = TypeVar("Value")
 
@@ -115,6 +116,8 @@ def poll(
         last: Value | RemoteError
         try:
             last = read()
+        except LastingError:
+            raise
         except RemoteError as error:
             last = error
         if last == expected or timeout <= 0:

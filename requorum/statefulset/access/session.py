@@ -12,6 +12,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError, Result
 from requorum.remote.testinfra import READ_TAG
+from requorum.statefulset.access.crashes import CrashWatch
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.lock import StatefulSetLock, annotation_path, setting
@@ -38,6 +39,7 @@ class Session:
         self.lock = StatefulSetLock(kubectl, holder)
         self.temporary = TemporaryPods(kubectl)
         self.surveyor = Surveyor(kubectl, auth, self.temporary if may_create_pods else None)
+        self.crashes = CrashWatch(kubectl)
         self._shells: dict[str, PodShell] = {}
         self._last_leader = ""
 
@@ -59,7 +61,7 @@ class Session:
         """Return the etcdctl in a member's present pod."""
         pod = self.pods().get(member)
         if pod is None or pod.is_ours or not pod.is_running:
-            found = f"Its container does not run. {pod.holdup if pod else ''}".strip()
+            found = self.crashes.explain(pod)
             raise EtcdctlError(member, expected="a running member", found=found, advice="Run the same command again.")
         return self.surveyor.etcdctl(workload, pod)
 
@@ -74,6 +76,9 @@ class Session:
                         self._last_leader = pod.name
                         return etcdctl
         found = "None of the members that keep their data is the leader."
+        for pod in self.pods().values():
+            if pod.name in members and not pod.is_running:
+                found += f"\n{pod.name}: {self.crashes.explain(pod)}"
         raise EtcdctlError(", ".join(members), expected="a leader", found=found, advice="Run the same command again.")
 
     def fetch_snapshot(self, workload: Workload, member: str, into: Path) -> Snapshot:

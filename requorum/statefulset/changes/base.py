@@ -10,7 +10,7 @@ from typing import cast
 from requorum.changes.base import Change, ChangeFailedError, Shell
 from requorum.diagnosis.wording import lines
 from requorum.remote import RemoteError
-from requorum.remote.errors import ConnectionLostError
+from requorum.remote.errors import ConnectionLostError, LastingError
 from requorum.statefulset.access.etcdctl import EtcdctlError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pods import START_SECONDS
@@ -33,7 +33,7 @@ class ClusterChange(Change):
         try:
             session.lock.patch()
             return self.apply(session) is not False
-        except ConnectionLostError:
+        except (ConnectionLostError, LastingError):
             raise
         except RemoteError as error:
             raise ChangeFailedError(lines(f"Expected: {error.expected}.", error.found, error.advice)) from None

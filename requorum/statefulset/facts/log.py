@@ -12,6 +12,14 @@ _ERROR = re.compile(rf"{FATAL}|^\S+ Error: |ERROR.{{0,8}} ==> ")
 _WARNING = re.compile(r'"level":"(warn|error)"| [WE] \| ')
 _ROUTINE = re.compile("took too long|request stats|simple token|single port|unrecognized environment|file permission")
 _REJECTION = re.compile("has been permanently removed|has already been bootstrapped")
+_SIGNAL = re.compile("received (terminated )?signal")
+_ALARM = re.compile(r"alarm(?::|\":\"| )(NOSPACE|CORRUPT)")
+_DISARMED = re.compile("alarm (\\S+ )?disarmed")
+_NO_LEADER = re.compile("no leader|is starting a new election|failed to publish local member|publish error")
+_HAS_LEADER = re.compile("(elected|changed) leader")
+_ETCD_RECORD = re.compile(r'"level":"| [DINWEC] \| |\t(debug|info|warn|error)\t|^\S+ raft\d{4}/')
+_TRACE = re.compile(r"\S+ \++ ")
+"""Matches a command that `set -x` has printed, which may have a password."""
 
 
 @dataclass(frozen=True)
@@ -24,13 +32,26 @@ class ContainerLog:
     """The other members refuse this one."""
     is_out_of_space: bool = False
     was_signalled: bool = False
+    alarms: frozenset[str] = frozenset()
+    """Those that etcd has mentioned, and has not disarmed since."""
+    lacked_leader: bool = False
+    """etcd had no leader when a signal last stopped it."""
+    script_output: tuple[str, ...] = ()
+    """The last lines, if they are not etcd's and no line is recognized as an error."""
+
+    @property
+    def exit_errors(self) -> tuple[str, ...]:
+        """The lines to quote if the container has ended."""
+        return (self.script_output or self.errors)[-2:]
 
 
 def parse_container_log(text: str) -> ContainerLog:
     """Parse the output of `kubectl logs --timestamps`."""
     records = text.splitlines()
     errors = [record for record in records if _ERROR.search(record)]
+    script_output: tuple[str, ...] = ()
     if not errors:
+        script_output = _find_script_output(records)
         errors = [record for record in records if _WARNING.search(record) and not _ROUTINE.search(record)]
     crash = parse_crash(f"0\n{text}")
     return ContainerLog(
@@ -38,5 +59,42 @@ def parse_container_log(text: str) -> ContainerLog:
         crash=crash.message if crash else "",
         is_rejected=bool(_REJECTION.search(text)),
         is_out_of_space=any(message.lower() in text.lower() for message in FULL_DISK_ERRORS),
-        was_signalled=bool(re.search("received (terminated )?signal", text)),
+        was_signalled=bool(_SIGNAL.search(text)),
+        alarms=_find_alarms(records),
+        lacked_leader=_lacked_leader(records),
+        script_output=script_output,
     )
+
+
+def _find_script_output(records: list[str]) -> tuple[str, ...]:
+    output: list[str] = []
+    for record in records:
+        if _ETCD_RECORD.search(record):
+            output.clear()
+        elif not _TRACE.match(record):
+            output.append(record)
+    return parse_errors("\n".join(["", *output]))
+
+
+def _find_alarms(records: list[str]) -> frozenset[str]:
+    alarms: set[str] = set()
+    for record in records:
+        if _DISARMED.search(record):
+            alarms.difference_update(_ALARM.findall(record))
+        else:
+            alarms.update(_ALARM.findall(record))
+    return frozenset(alarms)
+
+
+def _lacked_leader(records: list[str]) -> bool:
+    is_leaderless = False
+    was_leaderless_at_signal = False
+    for record in records:
+        if _SIGNAL.search(record):
+            was_leaderless_at_signal = is_leaderless
+        elif _HAS_LEADER.search(record):
+            is_leaderless = False
+        elif _NO_LEADER.search(record):
+            is_leaderless = True
+    # An etcd that still waits for its first leader does not log the signal.
+    return was_leaderless_at_signal if any(map(_SIGNAL.search, records)) else is_leaderless

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from requorum import invocation
 from requorum.audit.text import plural, size
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.wording import command, lines, member_name
 from requorum.facts.machine.disk import Room
@@ -20,6 +21,12 @@ from requorum.statefulset.access.etcdctl import NO_SHELL
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim, Pod
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.probes import (
+    find_logged_alarm,
+    is_killed_by_probe,
+    list_killing_probes,
+    was_killed_without_leader,
+)
 
 MOUNT_OBSTACLES = ("node-unreachable", "claim-pending", "volume-not-mounted")
 """The problems for which a member can be declared lost."""
@@ -32,7 +39,6 @@ LASTING = (
     "volume-full",
 )
 """The problems that a short wait does not resolve."""
-_STOP_CODES = (137, 143)
 
 
 def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
@@ -162,18 +168,10 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
         return Problem("member-stopped", replica.name, summary, advise_plan())
     if replica.status is None and (problem := _find_lack_of_memory(pod)):
         return problem
-    if probes := _find_killing_probes(replica):
-        summary = (
-            f"Its container was stopped by a signal, and has restarted {plural(pod.restarts, 'time')}. "
-            f"The kubelet does that when the {probes} probe fails."
-        )
-        remedy = lines(
-            "Correct the probe in the StatefulSet, or give it more time, and rerun. The pod's events show why it fails:",
-            survey.target.command("describe", "pod", pod.name),
-        )
-        return Problem("probe-kills-etcd", replica.name, summary, remedy)
+    if replica.status is None and is_killed_by_probe(replica):
+        return _explain_probe(survey, replica, pod)
 
-    quoted = map(command, replica.log.errors[-2:])
+    quoted = map(command, replica.log.errors[-2:] if pod.is_running else replica.log.exit_errors)
     logs = survey.target.command("logs", pod.name, "-c", pod.container["name"])
     remedy = lines("Correct what its log names. The kubelet starts a failed container again within five minutes.", logs)
     if not pod.is_running:
@@ -184,13 +182,29 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
     return Problem("member-not-serving", replica.name, summary, remedy)
 
 
-def _find_killing_probes(replica: Replica) -> str:
-    pod = replica.pod
-    if pod is None or not pod.restarts or replica.status is not None:
-        return ""
-    if pod.last_exit.get("exitCode") not in _STOP_CODES and not replica.log.was_signalled:
-        return ""
-    return " or ".join(kind for kind in ("startup", "liveness") if f"{kind}Probe" in pod.container)
+def _explain_probe(survey: Survey, replica: Replica, pod: Pod) -> Problem:
+    summary = (
+        f"Its container was stopped by a signal, and has restarted {plural(pod.restarts, 'time')}. "
+        f"The kubelet does that when the {' or '.join(list_killing_probes(pod.container))} probe fails."
+    )
+    alarm = find_logged_alarm(replica)
+    if alarm == NOSPACE:
+        cause = "The quota is full, and etcd reports itself as unhealthy because of the NOSPACE alarm."
+        return Problem("alarm-nospace", replica.name, f"{cause} {summary}", advise_plan())
+    if alarm == CORRUPT:
+        cause = "etcd reports itself as unhealthy because of the CORRUPT alarm."
+        return Problem("alarm-corrupt", replica.name, f"{cause} {summary}", advise_plan())
+    if was_killed_without_leader(replica):
+        remedy = lines(
+            "Check that the members can reach each other, and rerun. For the log of the stopped container, run:",
+            survey.target.command("logs", pod.name, "-c", pod.container["name"], "--previous"),
+        )
+        return Problem("member-not-serving", replica.name, f"etcd had no leader. {summary}", remedy)
+    remedy = lines(
+        "Correct the probe in the StatefulSet, or give it more time, and rerun. The pod's events show why it fails:",
+        survey.target.command("describe", "pod", pod.name),
+    )
+    return Problem("probe-kills-etcd", replica.name, summary, remedy)
 
 
 def advise_plan() -> str:

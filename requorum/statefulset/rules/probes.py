@@ -1,0 +1,115 @@
+"""Find the state of etcd that makes a probe fail.
+
+`/health` fails during an alarm and without a leader. As a liveness probe, it turns either into a crash loop, in which no
+member lives long enough for a snapshot and a defragmentation. A rebuild ends the alarm while the members are stopped.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from urllib.parse import parse_qs
+
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.statefulset.facts.settings import Json
+from requorum.statefulset.facts.survey import Replica, Survey
+
+_STOP_CODES = (0, 137, 143)
+"""As the first process of its container, etcd exits with 0 after SIGTERM."""
+_ASKS_ETCD = re.compile("health|readyz|etcdctl")
+
+
+def list_killing_probes(container: Json) -> dict[str, Json]:
+    """Return the probes whose failure makes the kubelet stop the container, by their kind."""
+    return {kind: container[f"{kind}Probe"] for kind in ("startup", "liveness") if f"{kind}Probe" in container}
+
+
+def is_killed_by_probe(replica: Replica) -> bool:
+    """Return whether a signal has last stopped a container that has such a probe."""
+    pod = replica.pod
+    if pod is None or not pod.restarts or not list_killing_probes(pod.container):
+        return False
+    if pod.last_exit.get("reason") == "OOMKilled":
+        return False
+    return pod.last_exit.get("exitCode") in _STOP_CODES or replica.log.was_signalled
+
+
+def may_be_killed_for(alarm: str, container: Json) -> bool:
+    return any(_may_fail_for(alarm, probe) for probe in list_killing_probes(container).values())
+
+
+def find_fatal_alarm(survey: Survey, stored: Collection[str] = ()) -> str:
+    """Return the alarm for which the template's probes keep stopping the members; empty if there is none.
+
+    `stored` has the alarms in the volumes, which count only while no member serves.
+    """
+    for alarm in (CORRUPT, NOSPACE):
+        is_raised = survey.has_alarm(alarm) if survey.serving else alarm in stored
+        if is_raised and _is_fatal(survey, alarm):
+            return alarm
+    return ""
+
+
+def _is_fatal(survey: Survey, alarm: str) -> bool:
+    for kind, probe in list_killing_probes(survey.workload.container).items():
+        if not _may_fail_for(alarm, probe):
+            continue
+        if "httpGet" in probe and (kind == "liveness" or not survey.serving):
+            return True
+        # What a script tests is unknown, so only its effect counts.
+        if any(is_killed_by_probe(replica) and not _is_ready(replica) for replica in survey.replicas.values()):
+            return True
+    return False
+
+
+def _is_ready(replica: Replica) -> bool:
+    statuses = replica.pod.status.get("containerStatuses", ()) if replica.pod else ()
+    return replica.is_serving and all(status.get("ready") for status in statuses)
+
+
+def _may_fail_for(alarm: str, probe: Json) -> bool:
+    if "httpGet" not in probe:
+        return _asks_etcd(probe) and f"exclude={alarm}" not in _request_of(probe)
+    path, _, query = _request_of(probe).lstrip("/").partition("?")
+    excluded = parse_qs(query).get("exclude", ())
+    if path == "readyz":
+        return alarm == CORRUPT and "data_corruption" not in excluded
+    return path == "health" and alarm not in excluded
+
+
+def _request_of(probe: Json) -> str:
+    return str(probe.get("httpGet", {}).get("path", "")) or " ".join(probe.get("exec", {}).get("command", ()))
+
+
+def _asks_etcd(probe: Json) -> bool:
+    return bool(_ASKS_ETCD.search(_request_of(probe)))
+
+
+def find_logged_alarm(replica: Replica) -> str:
+    """Return the alarm that a member has logged before a probe stopped it, if that probe can fail for it."""
+    if replica.pod and is_killed_by_probe(replica):
+        for alarm in sorted(replica.log.alarms):
+            if may_be_killed_for(alarm, replica.pod.container):
+                return alarm
+    return ""
+
+
+def was_killed_without_leader(replica: Replica) -> bool:
+    if replica.pod is None or not is_killed_by_probe(replica) or not replica.log.lacked_leader:
+        return False
+    return any(map(_asks_etcd, list_killing_probes(replica.pod.container).values()))
+
+
+def are_out_of_step(intact: Sequence[Replica], quorum: int) -> bool:
+    """Return whether members lack a quorum because each is stopped for lacking one before the others have started."""
+    waiting = [replica for replica in intact if not replica.is_running]
+    return quorum > 1 and len(intact) - len(waiting) < quorum and all(map(was_killed_without_leader, waiting))
+
+
+def is_waiting_needlessly(survey: Survey, replica: Replica) -> bool:
+    """Return whether a probe has stopped a member for a state that the serving cluster has since left."""
+    if replica.is_running:
+        return False
+    if alarm := find_logged_alarm(replica):
+        return not survey.has_alarm(alarm)
+    return was_killed_without_leader(replica)
