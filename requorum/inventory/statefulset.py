@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import ClassVar
 
@@ -28,7 +29,7 @@ from requorum.inventory.value import Value
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 
 TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
-_FIELDS = ("context", "server", "namespace", "name", "tools_image", "settings", "observed")
+_FIELDS = ("context", "service_account", "server", "namespace", "name", "tools_image", "settings", "observed")
 _OF_OTHER_PROGRAMS = ("bin-dir", "disaster-recovery", "etcdctl-endpoints")
 _OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
 
@@ -57,6 +58,8 @@ class Target:
     settings: Mapping[str, str] = field(default_factory=dict)
     """The settings of etcd that the operator gives, by the name of their flag."""
     observed: Observed | None = None
+    service_account: bool = False
+    """kubectl logs in as the pod in which it runs, and reads no kubeconfig."""
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
@@ -64,11 +67,18 @@ class Target:
     @property
     def kubectl(self) -> list[str]:
         """The words with which every call of kubectl begins."""
-        return ["kubectl", f"--context={self.context}", f"--namespace={self.namespace}"]
+        login = f"--kubeconfig={os.devnull}" if self.service_account else f"--context={self.context}"
+        return ["kubectl", login, f"--namespace={self.namespace}"]
+
+    @property
+    def place(self) -> str:
+        """Which Kubernetes cluster is meant, in the words that follow "in"."""
+        return "the cluster of this pod's ServiceAccount" if self.service_account else f"the context {self.context}"
 
     def command(self, *words: str) -> str:
-        """Return a kubectl command as a line of advice."""
-        return f"  {shlex.join([*self.kubectl, *words])}"
+        """Return a kubectl command as a line of advice. It has any context, because it is run outside the pod."""
+        target = replace(self, service_account=not self.context)
+        return f"  {shlex.join([*target.kubectl, *words])}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,7 +120,15 @@ def read_statefulset_inventory(path: Path, sha256: str, root: yaml.Node) -> Stat
 
 def _read_target(section: Value) -> Target:
     fields = section.fields(_FIELDS) or {}
-    for name in ("context", "namespace", "name"):
+    service_account = boolean_field(fields, "service_account", default=False)
+    fields.pop("service_account", None)
+    required = ["namespace", "name"]
+    if service_account:
+        for name in sorted(fields.keys() & {"context", "server"}):
+            fields[name].reject("no such key beside `service_account: true`", "remove one of the two")
+    else:
+        required.insert(0, "context")
+    for name in required:
         required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
     settings = _read_settings(fields.pop("settings", None))
     observed = _read_observed(fields.pop("observed", None))
@@ -125,6 +143,7 @@ def _read_target(section: Value) -> Target:
         server=texts.get("server", ""),
         tools_image=texts.get("tools_image", ""),
         settings=settings,
+        service_account=service_account,
         observed=observed,
     )
 

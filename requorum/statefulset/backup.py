@@ -20,6 +20,7 @@ from requorum.procedures.backup.procedure import NoBackupError, require_local_ro
 from requorum.remote import CommandEnded, RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
+from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.facts.lineage import Lineage
 from requorum.statefulset.facts.survey import Survey
@@ -32,7 +33,7 @@ class StatefulSetJob:
         self._staging = staging
         self._directory = staging.directory
         self._journal = Journal(staging.directory / JOURNAL)
-        session = Session(Kubectl(inventory.target, self._record), inventory.etcd.auth)
+        session = Session(Kubectl(prefer_service_account(inventory.target), self._record), inventory.etcd.auth)
         self._session = cleanup.enter_context(closing(session))
         self.warnings: list[str] = []
         self.failures: list[str] = []

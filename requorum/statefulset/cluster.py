@@ -14,6 +14,7 @@ from requorum.diagnosis.wording import lines
 from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status, list_expiries
 from requorum.inventory import Inventory
+from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.plugin.cluster import Console, Extras, ManagedCluster
 from requorum.plugin.options import usage_error
 from requorum.plugin.output.layout import labelled, table
@@ -26,10 +27,12 @@ from requorum.remote.control_lock import LockedError
 from requorum.request import Request
 from requorum.statefulset.access.lock import ABANDONED_SECONDS, LockState
 from requorum.statefulset.access.permissions import TO_CHECK, TO_READ_DATA, TO_RECOVER, require_access
+from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.examination import describe_replica, examine_statefulset, record_diagnosis, record_members
 from requorum.statefulset.fixture import PodHost
 from requorum.statefulset.procedure import Recovery, Rollback
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
+from requorum.statefulset.rules.quota import find_quota
 from requorum.statefulset.run import On, StatefulSetRun
 
 
@@ -40,6 +43,8 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
     @classmethod
     def create_run(cls, mode: Mode, request: Request, inventory: Inventory, reports: Path) -> StatefulSetRun:
         _refuse_inapplicable(request)
+        if mode == "checks" and isinstance(inventory, StatefulSetInventory):
+            inventory = replace(inventory, target=prefer_service_account(inventory.target))
         return StatefulSetRun.create(mode, inventory, reports, invocation.typed())
 
     def examine(self, console: Console, *, may_change: bool) -> None:
@@ -127,7 +132,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
             status,
             tolerated_failures=max(0, len(survey.serving) - survey.members.quorum),
             database_bytes=self.run.database_size,
-            quota_bytes=survey.serving[0].settings.quota,
+            quota_bytes=find_quota(survey.serving[0].settings),
         )
 
     def plan_basis(self, sites: SiteCollection | None) -> Basis:

@@ -28,6 +28,8 @@ from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.fence import advise_on_fence
 from requorum.statefulset.rules.members import check_served_data
 from requorum.statefulset.rules.pod_files import explain_deleted_database
+from requorum.statefulset.rules.probes import advise_on_probe
+from requorum.statefulset.rules.quota import find_quota
 from requorum.statefulset.rules.rollout import check_staged_image
 from requorum.statefulset.rules.traps import (
     check_owner,
@@ -106,6 +108,7 @@ class StatefulSet:
             restarts,
             *patroni,
             writers,
+            advise_on_probe(self.work.fatal_alarm),
             describe_removal_hook(self._workload),
         ]
 
@@ -186,9 +189,14 @@ class StatefulSet:
         return remaining
 
     def over_quota(self) -> list[str]:
-        """Return the kept members whose database would raise the NOSPACE alarm again."""
-        members = [self._etcdctl(name) for name in self.work.kept]
-        return [member.pod.name for member in members if member.status().db_bytes >= member.settings.quota]
+        """Return the kept members whose database is known to raise the NOSPACE alarm again."""
+        full = []
+        for name in self.work.kept:
+            etcdctl = self._etcdctl(name)
+            quota = find_quota(etcdctl.settings)
+            if quota is not None and etcdctl.status().db_bytes >= quota:
+                full.append(name)
+        return full
 
     def alarms(self) -> list[str]:
         return list(self._etcdctl(self.work.kept[0]).status().errors)

@@ -25,6 +25,7 @@ from requorum.statefulset.access.permissions import (
     require_access,
 )
 from requorum.statefulset.access.pods import TemporaryPods
+from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.observations import Observation, generalize
 from requorum.statefulset.facts.settings import Source
@@ -52,9 +53,7 @@ def init_statefulset(reference: str, context: str | None, tools_image: str, clus
     findings = [*check_permissions(target, missing), *check_settings(survey), *check_owner(survey.workload)]
     output.create(path, _render(replace(target, observed=_summarize(survey)), cluster))
     check = invocation.subcommand(shlex.join(["check", "-i", str(path)]))
-    written = labelled(
-        "written", f"{path}: cluster {cluster} is the StatefulSet {target}, in the context {target.context}."
-    )
+    written = labelled("written", f"{path}: cluster {cluster} is the StatefulSet {target}, in {target.place}.")
     warnings = [labelled("warning", str(problem)) for problem in findings]
     return lines(written, *warnings, labelled("next", command(check)))
 
@@ -62,6 +61,9 @@ def init_statefulset(reference: str, context: str | None, tools_image: str, clus
 def _locate(target: Target) -> Target:
     """Return the target with the context and the server that kubectl uses now."""
     if not target.context:
+        target = prefer_service_account(target)
+        if target.service_account:
+            return target
         target = replace(target, context=Kubectl(target).read_config("current-context"))
     return replace(target, server=read_server(Kubectl(target)))
 
@@ -114,4 +116,8 @@ def _render(target: Target, cluster: str) -> str:
     comment = (
         "# kubectl must know this context, through KUBECONFIG or ~/.kube/config. The current context is never used.\n"
     )
+    if target.service_account:
+        comment = (
+            "# This inventory works only in a pod. Elsewhere, replace `service_account` with kubectl's `context`.\n"
+        )
     return comment + yaml.safe_dump({"cluster": cluster, "statefulset": section}, sort_keys=False)

@@ -21,6 +21,7 @@ from requorum.procedures.description import Description, Item
 from requorum.procedures.repair import REPAIR_ROLE
 from requorum.statefulset.rules.abort import is_past_no_return
 from requorum.statefulset.rules.fence import describe_fence
+from requorum.statefulset.rules.probes import describe_fatal_alarm
 from requorum.statefulset.rules.rollout import describe_rollout
 from requorum.statefulset.rules.traps import describe_gitops
 from requorum.statefulset.run import StatefulSetRun
@@ -35,7 +36,7 @@ class Recovery(Description[StatefulSetRun]):
 
     def inputs(self) -> Iterator[Item]:
         target = self.run.inventory.target
-        yield "target", f"The StatefulSet {target}, in the context {target.context}."
+        yield "target", f"The StatefulSet {target}, in {target.place}."
 
     def records(self) -> Iterator[Record]:
         work = self.run.work
@@ -68,6 +69,8 @@ class Recovery(Description[StatefulSetRun]):
             yield "Back up", "A snapshot is saved on this machine and verified, before any data or member is changed."
         if work.removals:
             yield "Remove", f"The lost members {', '.join(f'{member_id:x}' for member_id in work.removals)}."
+        if work.compacts_snapshot:
+            yield "Compact", "All old revisions are dropped before the restore, to make room below the quota."
         if work.frees_space:
             yield "Compact", "All old revisions are dropped, and one member at a time is defragmented."
         if work.frees_space or work.disarms_corrupt:
@@ -105,6 +108,8 @@ class Recovery(Description[StatefulSetRun]):
 
     def _describe_rebuild(self) -> Iterator[Item]:
         pods = ", ".join(self.run.rebuild.pods)
+        if alarm := self.run.work.fatal_alarm:
+            yield "Cause", describe_fatal_alarm(alarm)
         yield "Stop", "Every member. The StatefulSet is scaled to 0, and maintenance pods hold the members' names."
         if self.run.survey.workload.deletes_claims_when_scaled:
             until = "the fence is removed" if self.run.work.fenced else "the recovery ends"
@@ -144,7 +149,7 @@ class Recovery(Description[StatefulSetRun]):
             "restored": work.rebuild.pods if work.rebuild else (),
             "member": work.kept,
             REJOINS: work.replaced,
-            f"{REPAIR_ROLE}quota": work.kept if work.frees_space else (),
+            f"{REPAIR_ROLE}quota": work.kept if work.frees_space or work.compacts_snapshot else (),
             "stays out": work.lost,
         }
 

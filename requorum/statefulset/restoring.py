@@ -12,6 +12,7 @@ from requorum.plugin.steps.step import note
 from requorum.problems import Problem
 from requorum.remote import temp_directory
 from requorum.statefulset.access.shell import PodShell
+from requorum.statefulset.data.compaction import compact_snapshot
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.sandbox import PodSandbox
 from requorum.statefulset.data.snapshot import Ingredients, describe_restored, digest_keys
@@ -55,6 +56,8 @@ class StoppedVolumes:
         snapshot = self._ingredients.write(
             PodSandbox(shell, run.version), self._forecast, run.snapshot_path, run.work.patroni
         )
+        if run.work.compacts_snapshot:
+            snapshot = compact_snapshot(snapshot, PodSandbox(shell, run.version))
         peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
         cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
         return describe_restored(snapshot, run.bump.amount if run.bump else 0, cluster_id)

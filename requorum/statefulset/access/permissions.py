@@ -10,6 +10,7 @@ from requorum.inventory.statefulset import Target
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.service_account import require_service_account
 
 
 class Permission(NamedTuple):
@@ -38,7 +39,9 @@ def read_server(kubectl: Kubectl) -> str:
 def require_access(kubectl: Kubectl, needed: Collection[Permission]) -> list[Permission]:
     """Return the permissions that a recovery would lack. Raises RemoteError if one of `needed` is among them."""
     target = kubectl.target
-    if target.server and (server := read_server(kubectl)) != target.server:
+    if target.service_account:
+        require_service_account(target)
+    elif target.server and (server := read_server(kubectl)) != target.server:
         raise RemoteError(
             str(target),
             expected=f"the context {target.context} leads to {target.server}",

@@ -7,7 +7,7 @@ from dataclasses import replace
 from requorum import invocation
 from requorum.audit.journal.records import Mode
 from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_room
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
 from requorum.diagnosis.wording import Routine, command, lines
@@ -28,6 +28,7 @@ from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
 from requorum.statefulset.rules.members import check_served_data, check_strangers
 from requorum.statefulset.rules.misplaced import check_left_behind
 from requorum.statefulset.rules.outage import plan_outage
+from requorum.statefulset.rules.quota import is_full
 from requorum.statefulset.rules.repair import plan_repair
 from requorum.statefulset.rules.rollout import check_staged_image
 from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum, check_storage
@@ -108,11 +109,12 @@ def _resume(survey: Survey, rebuild: Rebuild, request: str, decisions: Decisions
     for replica in survey.serving:
         if replica.name not in rebuild.pods and replica.status and f"{replica.status.cluster_id:x}" == cluster_id:
             joined.append(replica.name)
-    quota = survey.replicas[rebuild.pods[0]].settings.quota
+    settings = survey.replicas[rebuild.pods[0]].settings
     work = Work(
         rebuild=rebuild,
         start=start,
-        frees_space=rebuild.restored is not None and not has_room(rebuild.restored.size, quota),
+        frees_space=rebuild.restored is not None
+        and is_full(rebuild.restored.size, settings, had_alarm=survey.has_alarm(NOSPACE)),
         replacements=tuple(late for late in survey.replacements if late.pod not in joined),
         kept=(*restored, *joined),
         lost=tuple(name for name in survey.replicas if name not in present),
@@ -164,7 +166,8 @@ def _describe_work(survey: Survey, work: Work) -> Diagnosis:
         loss = work.rebuild.loss
 
     if work.rebuild and work.stops_all:
-        verdict = Verdict.RESTORE if work.rebuild.request or survey.serving else Verdict.LOST
+        # Members that a probe keeps stopping serve now and then, which must not change the verdict.
+        verdict = Verdict.RESTORE if work.rebuild.request or work.fatal_alarm or survey.serving else Verdict.LOST
     elif survey.marker and (survey.serving or work.rebuild):
         verdict = Verdict.UNFINISHED
     elif not survey.serving:

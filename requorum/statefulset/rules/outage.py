@@ -13,7 +13,7 @@ from itertools import combinations
 
 from requorum.audit.text import plural
 from requorum.decisions import UNDECIDED, Decisions
-from requorum.diagnosis.preflight.capacity import NOSPACE, has_room
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
 from requorum.diagnosis.wording import lines, rerun_with
 from requorum.etcd.storage.usage import Usage
@@ -34,7 +34,9 @@ from requorum.statefulset.rules.members import (
     examine_members,
 )
 from requorum.statefulset.rules.pod_files import check_no_open_data
-from requorum.statefulset.rules.repair import check_quota, complete_repair
+from requorum.statefulset.rules.probes import are_out_of_step, find_fatal_alarm, may_be_killed_for
+from requorum.statefulset.rules.quota import is_full
+from requorum.statefulset.rules.repair import check_live_size, check_quota, complete_repair
 from requorum.statefulset.rules.traps import (
     check_scaling,
     check_start_without_quorum,
@@ -62,7 +64,8 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
 
     has_chosen = not set(discarded) <= set(survey.fenced)
     begun = survey.rebuild if survey.rebuild and survey.rebuild.stage == "stopping" else None
-    if not (request or begun or has_chosen or survey.serving or has_pod_that_restores(survey)):
+    fatal_alarm = find_fatal_alarm(survey, _newest_alarms(sources))
+    if not (request or begun or fatal_alarm or has_chosen or survey.serving or has_pod_that_restores(survey)):
         work = _plan_start(survey, examined, decisions, inspector)
         if work is not None:
             return work
@@ -82,7 +85,17 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         later_writes = "This data is from before the fence. Every write since then is lost."
         needs = forecast.needs | Decisions(accept_loss=True)
         forecast = replace(forecast, losses=(*forecast.losses, later_writes), needs=needs)
-    refuse_if([*check_accepted(forecast, decisions), *_check_restorable(survey, volumes, forecast)])
+    first = survey.replicas[mounted[0]]
+    needs_space = is_full(forecast.size, first.settings, had_alarm=NOSPACE in _newest_alarms(sources))
+    compacts_snapshot = needs_space and may_be_killed_for(NOSPACE, survey.workload.container)
+    restored_size = forecast.size
+    if compacts_snapshot and sources and not request:
+        newest = _newest_volume(sources)
+        if fatal_alarm:
+            refuse_if(check_live_size(first, newest))
+        if not newest.damage:
+            restored_size = newest.live_size
+    refuse_if([*check_accepted(forecast, decisions), *_check_restorable(survey, volumes, forecast, restored_size)])
 
     intact = [pod for pod, volume in sources.items() if not volume.damage]
     old_voters = len(_newest_membership(sources).voters) if sources else 0
@@ -101,12 +114,13 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         rebuild = replace(rebuild, patroni=pack_clusters(prospect.clusters))
     if begun:
         rebuild = replace(rebuild, name=begun.name, restored=begun.restored)
-    frees_space = not has_room(forecast.size, survey.replicas[pods[0]].settings.quota)
     work = Work(
         rebuild=rebuild,
         forecast=forecast,
         start=pods,
-        frees_space=frees_space,
+        frees_space=needs_space and not compacts_snapshot,
+        compacts_snapshot=compacts_snapshot,
+        fatal_alarm=fatal_alarm,
         usage=_find_full_usage(sources),
         replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in members if pod not in pods),
         kept=pods,
@@ -134,6 +148,11 @@ def _find_discarded(
     written = [pod for pod in written if pod not in given_up]
 
     conflicts = [set(pair) for pair in combinations(written, 2) if _are_in_conflict(survey, *pair, inspector)]
+    if (
+        find_fatal_alarm(survey, _newest_alarms(volumes)) == CORRUPT
+    ):  # The rebuild clears the only sign of a difference.
+        readable = [pod for pod in written if not volumes[pod].damage]
+        conflicts += [set(pair) for pair in combinations(readable, 2) if _have_other_keys(*pair, inspector)]
     if decisions.survivor in written:
         return (*given_up, *(pod for pod in written if {decisions.survivor, pod} in conflicts))
     if conflicts or len(survey.histories) > 1:
@@ -164,8 +183,22 @@ def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector
     return inspector.shares_history(name, other) is False
 
 
+def _newest_volume(volumes: Mapping[str, Volume]) -> Volume:
+    return max(volumes.values(), key=lambda volume: (not volume.damage, volume.has_writes, volume.last))
+
+
+def _newest_alarms(volumes: Mapping[str, Volume]) -> frozenset[str]:
+    """A member that is behind may still have an alarm that was disarmed."""
+    return _newest_volume(volumes).alarms if volumes else frozenset()
+
+
+def _have_other_keys(name: str, other: str, inspector: Inspector) -> bool:
+    loss = inspector.compare_keys(name, other)
+    return bool(loss.doubt or loss.only_kept.count or loss.changed.count or loss.only_discarded.count)
+
+
 def _newest_membership(volumes: Mapping[str, Volume]) -> MemberList:
-    newest = max(volumes.values(), key=lambda volume: (not volume.damage, volume.has_writes, volume.last))
+    newest = _newest_volume(volumes)
     members = (Member(one.id, one.name, one.peer_urls, one.client_urls, one.is_learner) for one in newest.members)
     return MemberList(newest.cluster_id, tuple(members))
 
@@ -198,6 +231,8 @@ def _plan_start(survey: Survey, examined: Examined, decisions: Decisions, inspec
         return None  # Only a salvage keeps what a damaged volume has beyond the intact ones.
 
     stopped = [replica for replica in intact if needs_new_pod(survey, replica) or replica.log.is_out_of_space]
+    if are_out_of_step(intact, cluster.quorum):
+        stopped = intact  # A running one would soon be stopped too, and then wait for minutes.
     if not stopped:
         raise RefusalError([explain_failure(survey, replica) for replica in intact], may_pass=True)
     refuse_if(check_strangers(survey, cluster.members, decisions))
@@ -232,14 +267,16 @@ def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem
         yield Problem("replay-would-lose-data", "", summary, remedy, forecast.needs, Evidence.DAMAGED_DATA)
 
 
-def _check_restorable(survey: Survey, volumes: Mapping[str, Volume], forecast: Forecast) -> Iterator[Problem]:
+def _check_restorable(
+    survey: Survey, volumes: Mapping[str, Volume], forecast: Forecast, restored_size: int
+) -> Iterator[Problem]:
     for name, volume in volumes.items():
         if (listing := volume.listing) is None:
             continue
-        needed = forecast.size + 2 * SEGMENT
+        needed = restored_size + 2 * SEGMENT
         yield from check_volume_room(survey.replicas[name], listing.room, needed - listing.staged, "the restored data")
         place = Place(name, "The ephemeral storage of its node", listing.work_room, advice="")
-        yield from check_room("snapshot-no-space", place, needed, "the snapshot")
+        yield from check_room("snapshot-no-space", place, forecast.size + 2 * SEGMENT, "the snapshot")
         if not listing.can_restore:
             summary = f"Its image has etcd {listing.version} without etcdutl, which alone can restore a snapshot."
             yield Problem("etcdutl-missing", name, summary, "Give the StatefulSet an image that has it, and rerun.")

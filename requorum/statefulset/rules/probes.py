@@ -113,3 +113,21 @@ def is_waiting_needlessly(survey: Survey, replica: Replica) -> bool:
     if alarm := find_logged_alarm(replica):
         return not survey.has_alarm(alarm)
     return was_killed_without_leader(replica)
+
+
+def describe_fatal_alarm(alarm: str) -> str:
+    cause = "The quota is full. " if alarm == NOSPACE else ""
+    return (
+        f"{cause}The {alarm} alarm makes a probe fail, so the kubelet keeps stopping etcd. "
+        "The alarm is therefore cleared while the members are stopped."
+    )
+
+
+def advise_on_probe(alarm: str) -> str:
+    """Return how to keep the next alarm from stopping the members; empty if no alarm has done so."""
+    if not alarm:
+        return ""
+    return (
+        f"The {alarm} alarm made a liveness or startup probe fail, although a restart ends no alarm. "
+        "Have that probe ask for `/livez`, which needs etcd 3.5.11 or later."
+    )

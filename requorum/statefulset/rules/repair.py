@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from requorum.audit.text import size
 from requorum.decisions import Decisions
-from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, has_room, suggest_quota
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE, suggest_quota
 from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.etcd.storage.membership import quorum_of
 from requorum.facts.state.api import MemberList
@@ -29,6 +29,8 @@ from requorum.statefulset.rules.members import (
     examine_members,
     find_strangers,
 )
+from requorum.statefulset.rules.probes import find_fatal_alarm, is_waiting_needlessly
+from requorum.statefulset.rules.quota import is_full
 from requorum.statefulset.rules.traps import check_start_without_quorum, check_storage, check_volume_room
 from requorum.statefulset.rules.work import Inspector, RefusalError, Work, refuse_if
 
@@ -38,6 +40,8 @@ _REQUESTED = "You have asked for that."
 
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
     """Return the work, or None if it takes a rebuild. Raises RefusalError."""
+    if find_fatal_alarm(survey) and all(replica.claims for replica in survey.replicas.values()):
+        return None
     history = _choose_history(survey, decisions, inspector)
     if not history or is_earlier_cluster(survey, history):
         return None
@@ -73,7 +77,7 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
             replacements += begun
         elif fault or name in decisions.replace:
             replacements.append(Replacement(name, fault or _REQUESTED, old_id))
-        elif needs_new_pod(survey, replica) or replica.log.is_out_of_space:
+        elif needs_new_pod(survey, replica) or replica.log.is_out_of_space or is_waiting_needlessly(survey, replica):
             start.append(name)
         else:
             unexplained.append(explain_failure(survey, replica))
@@ -91,8 +95,7 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         data = inspector.served(kept[0])
         work = replace(work, usage=data.usage)
         refuse_if(check_quota(kept, data, inspector))
-        quotas = [survey.workload.settings(replica.name, replica.pod).quota for replica in kept]
-        if not has_room(data.live_size, min(quotas)):
+        if any(is_full(data.live_size, survey.workload.settings(replica.name, replica.pod)) for replica in kept):
             return None  # The template has a higher quota, but the alarm keeps the new pods unready and stalls the rollout.
     # A new member has no data to lose, and Bitnami's start script restores nothing beside a healthy majority.
     is_join_safe = not survey.has_restore_list and len(kept) >= quorum_of(len(survey.replicas))
@@ -163,18 +166,24 @@ def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_si
     return replace(work, removals=tuple(member.id for member in removals))
 
 
-def check_quota(kept: Sequence[Replica], data: Volume, inspector: Inspector) -> Iterator[Problem]:
-    """Yield what keeps a compaction and a defragmentation from ending the NOSPACE alarm."""
-    quota = kept[0].settings.quota
-    if not has_room(data.live_size, quota):
-        summary = f"The current keys need about {size(data.live_size)}, and the quota is {size(quota)}."
+def check_live_size(replica: Replica, data: Volume) -> Iterator[Problem]:
+    """Yield a problem if the current keys alone are known to fill the quota."""
+    if is_full(data.live_size, replica.settings):
+        summary = (
+            f"The current keys need about {size(data.live_size)}, and the quota is {size(replica.settings.quota)}."
+        )
         remedy = "Delete keys that you do not need, and rerun."
-        if kept[0].claims:  # A new template replaces the pods, and any emptyDir with them.
+        if replica.claims:  # A new template replaces the pods, and any emptyDir with them.
             remedy += (
                 f" You can instead set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet. "
                 "If you set it in a ConfigMap, also give it under `statefulset.settings` in the inventory."
             )
         yield Problem("quota-full", "", summary, remedy)
+
+
+def check_quota(kept: Sequence[Replica], data: Volume, inspector: Inspector) -> Iterator[Problem]:
+    """Yield what keeps a compaction and a defragmentation from ending the NOSPACE alarm."""
+    yield from check_live_size(kept[0], data)
     rooms = inspector.rooms(kept)
     for replica in kept:
         if replica.name in rooms:

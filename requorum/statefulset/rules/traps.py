@@ -156,7 +156,9 @@ def describe_gitops(workload: Workload) -> str:
     for group, kind in (("helm", "helmrelease"), ("kustomize", "kustomization")):
         if name := marks.get(f"{group}.toolkit.fluxcd.io/name"):
             namespace = marks.get(f"{group}.toolkit.fluxcd.io/namespace", "flux-system")
-            pause = ["flux", "suspend", kind, name, "-n", namespace, "--context", workload.target.context]
+            pause = ["flux", "suspend", kind, name, "-n", namespace]
+            if workload.target.context:
+                pause += ["--context", workload.target.context]
             return lines("Flux manages this StatefulSet. Pause it:", command(shlex.join(pause)))
     return ""
 

@@ -64,6 +64,10 @@ class Work:
     """The members of an earlier cluster that stay inside that range."""
     moves_fence: bool = False
     """The fence is set, changed or removed."""
+    fatal_alarm: str = ""
+    """The alarm for which a probe keeps stopping the members, so that only a rebuild can end it."""
+    compacts_snapshot: bool = False
+    """The old revisions are dropped before the restore, because a probe would stop a member whose quota is full."""
 
     @property
     def replaced(self) -> tuple[str, ...]:

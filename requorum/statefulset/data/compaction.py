@@ -1,0 +1,45 @@
+"""Drop the old revisions of a snapshot, so that the members start below their quota.
+
+Invariant: the result has the same keys, values, leases and revision, and the members' own etcd has loaded it.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from requorum import progress
+from requorum.backups.snapshot_file import damaged, open_store, read_file
+from requorum.etcd.snapshot import Snapshot
+from requorum.remote import temp_directory
+from requorum.salvage.local_etcd import LocalSandbox
+from requorum.salvage.output import OutputError, write_output
+from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.statefulset.data.snapshot import digest_keys
+
+
+def compact_snapshot(snapshot: Snapshot, sandbox: LocalSandbox) -> Snapshot:
+    """Replace the file of a snapshot with a compacted one. Raises SnapshotError, OutputError and RemoteError."""
+    path = Path(snapshot.local_path)
+    with temp_directory() as work:
+        compacted = write_compacted(snapshot, work / "compacted.db")
+        sandbox.try_out(compacted)
+        path.unlink()
+        write_output(compacted, path, ())
+    return read_file(path, path.name, is_predicted=True)
+
+
+def write_compacted(snapshot: Snapshot, path: Path) -> Snapshot:
+    """Write and verify a copy that has only the newest record of each key. Raises SnapshotError and OutputError."""
+    revision = snapshot.revision
+    mark = revision.to_bytes(8, "big") + b"_" + bytes(8)
+    with open_store(snapshot) as store, progress.task("Compact the snapshot"):
+        buckets = store.contents()
+        meta = dict(buckets[b"meta"]) | {b"finishedCompactRev": mark, b"scheduledCompactRev": mark}
+        try:
+            write_database(path, {**buckets, b"key": store.live_records(), b"meta": sorted(meta.items())})
+        except OSError as error:
+            raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
+    compacted = read_file(path, path.name, is_predicted=True)
+    if compacted.revision != revision or digest_keys(compacted, revision) != digest_keys(snapshot, revision):
+        raise damaged(path.name, "it does not have the keys that it had before the compaction")
+    return compacted

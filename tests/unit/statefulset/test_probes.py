@@ -1,0 +1,117 @@
+"""The cause behind a failing probe is named and repaired."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.backups.snapshot_file import open_store, read_file
+from requorum.decisions import Decisions
+from requorum.etcd.storage.protobuf import encode
+from requorum.salvage.rescue.bolt_writer import write_database
+from requorum.statefulset.data.compaction import write_compacted
+from requorum.statefulset.facts.log import parse_container_log
+from requorum.statefulset.rules.diagnose import find_faults
+from requorum.statefulset.rules.work import Forecast, Work
+from tests.unit.statefulset.builders import ARGUMENTS, PODS, crashing, leaderless, serving, survey, volume, workload
+from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+
+SCRIPT = {"exec": {"command": ["/scripts/healthcheck.sh"]}}
+HEALTH = {"httpGet": {"path": "/health", "port": 2381}}
+PROBED = workload(livenessProbe=HEALTH)
+FULL = Forecast("the volumes", 400, key_count=100, size=2 << 30)
+NO_LEADER = '"msg":"serving /health false; no leader"'
+
+
+def alarm(kind):
+    return f'"msg":"serving /health false due to an alarm","alarm":"memberID:160 alarm:{kind} "'
+
+
+def killed(number, *messages, of=PROBED):
+    records = [*messages, '"msg":"received signal; shutting down"']
+    log = "".join(f'2026-12-01T10:00:00Z {{"level":"warn",{record}}}\n' for record in records)
+    return crashing(number, of, code=0, reason="Completed", log=parse_container_log(log))
+
+
+def all_killed(*messages, of=PROBED):
+    return survey(*(killed(number, *messages, of=of) for number in range(3)), of=of)
+
+
+def serving_full(of):
+    return survey(*(serving(number, of, alarms=("memberID:160 alarm:NOSPACE",)) for number in range(3)), of=of)
+
+
+def volumes_with(kind, **fields):
+    return {number: volume(number, alarms=frozenset([kind]), **fields) for number in range(3)}
+
+
+@pytest.mark.parametrize(
+    ("messages", "code"),
+    [
+        ([alarm("NOSPACE")], "alarm-nospace"),
+        ([alarm("CORRUPT")], "alarm-corrupt"),
+        ([NO_LEADER], "member-not-serving"),
+        ([NO_LEADER, '"msg":"raft.node: a0 elected leader a1 at term 3"'], "probe-kills-etcd"),
+        ([alarm("NOSPACE"), '"msg":"alarm disarmed","alarm":"NOSPACE"'], "probe-kills-etcd"),
+    ],
+)
+def test_a_check_names_the_cause(messages, code):
+    assert {problem.code for problem in find_faults(all_killed(*messages))} == {code}
+
+
+@pytest.mark.parametrize("cluster", [all_killed(), all_killed(of=workload(livenessProbe=SCRIPT)), serving_full(PROBED)])
+def test_the_quota_is_repaired_while_the_members_are_stopped(cluster):
+    work = work_of(diagnose(cluster, volumes_with("NOSPACE"), predicted=FULL))
+    assert work.stops_all
+    assert work.compacts_snapshot
+    assert not work.frees_space
+    refusal(diagnose(cluster, volumes_with("NOSPACE", live_size=2 << 30), predicted=FULL), "quota-full")
+
+
+@pytest.mark.parametrize(
+    "probe", [SCRIPT, {"httpGet": {"path": "/livez"}}, {"httpGet": {"path": "/health?exclude=NOSPACE"}}]
+)
+def test_members_that_survive_the_alarm_keep_running(probe):
+    assert work_of(diagnose(serving_full(workload(livenessProbe=probe)))) == Work(frees_space=True, kept=PODS)
+
+
+def test_an_unknown_quota_is_not_taken_for_the_default():
+    hidden = workload(args=[*ARGUMENTS, "--quota-backend-bytes=$(QUOTA)"], livenessProbe=HEALTH)
+    large = volumes_with("NOSPACE", live_size=3 << 30)
+    assert work_of(diagnose(all_killed(of=hidden), large, predicted=FULL)).compacts_snapshot
+    assert work_of(diagnose(all_killed(of=hidden), volumes_with("NOSPACE"))).compacts_snapshot
+
+
+def test_corrupt_members_with_other_keys_need_a_survivor():
+    cluster = all_killed(alarm("CORRUPT"))
+    refusal(diagnose(cluster, volumes_with("CORRUPT")), "split-history")
+    work = work_of(diagnose(cluster, volumes_with("CORRUPT"), Decisions(survivor="etcd-1")))
+    assert work.rebuild.sources == ("etcd-1",)
+
+
+def test_members_that_never_run_at_the_same_time_are_started_together():
+    cluster = survey(leaderless(0, PROBED), killed(1, NO_LEADER), killed(2, NO_LEADER), of=PROBED)
+    assert work_of(diagnose(cluster)) == Work(start=PODS, kept=PODS)
+    refusal(diagnose(all_killed()), "probe-kills-etcd")
+
+
+def test_a_member_is_started_once_the_cause_is_gone():
+    cluster = survey(serving(0, PROBED), serving(1, PROBED), killed(2, alarm("NOSPACE")), of=PROBED)
+    assert work_of(diagnose(cluster)) == Work(start=("etcd-2",), kept=PODS)
+
+
+def test_a_compacted_snapshot_keeps_its_revision_and_only_the_current_keys(tmp_path):
+    def at(revision):
+        return revision.to_bytes(8, "big") + b"_" + bytes(8)
+
+    records = [
+        (at(2), encode(b"a", 2, 2, 1, b"old" * 100_000)),
+        (at(3), encode(b"a", 2, 3, 2, b"new")),
+        (at(4), encode(b"b", 4, 4, 1, b"deleted")),
+        (at(5) + b"t", encode(b"b")),
+    ]
+    write_database(tmp_path / "full", {b"key": records, b"meta": [(b"consistent_index", at(9)[:8])]})
+    compacted = write_compacted(read_file(tmp_path / "full", "full"), tmp_path / "small")
+    assert compacted.revision == 5
+    assert compacted.size < 100_000
+    with open_store(compacted) as store:
+        assert list(store.contents()[b"key"]) == [records[1]]

@@ -1,0 +1,54 @@
+"""In a pod, kubectl logs in with the ServiceAccount. The address in these tests is never contacted."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import pytest
+
+from requorum.inventory import InventoryError
+from requorum.remote import RemoteError
+from requorum.request import Request
+from requorum.statefulset.access import service_account
+from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.permissions import TO_CHECK, require_access
+from requorum.statefulset.cluster import StatefulSetCluster
+from tests.unit.statefulset.builders import PLAIN, TARGET
+from tests.unit.statefulset.fake_api import FakeApi
+from tests.unit.statefulset.test_inventory import MINIMAL, read
+
+
+@pytest.fixture(autouse=True)
+def in_a_pod(tmp_path, monkeypatch):
+    (tmp_path / "token").touch()
+    monkeypatch.setattr(service_account, "TOKEN", tmp_path / "token")
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "192.0.2.1")
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "443")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+
+
+@pytest.mark.parametrize(("mode", "login"), [("checks", "--kubeconfig=/dev/null"), ("recovery", "--context=prod")])
+def test_a_check_does_without_the_context_but_a_recovery_does_not(mode, login, tmp_path):
+    with closing(StatefulSetCluster.create_run(mode, Request(), read(MINIMAL), tmp_path)) as run:
+        assert run.session.kubectl.target.kubectl == ["kubectl", login, "--namespace=shop"]
+        assert "--context=prod" in run.inventory.target.command("get", "pods")
+
+
+def test_a_kubeconfig_in_the_pod_is_used(monkeypatch):
+    monkeypatch.setenv("KUBECONFIG", "/etc/other/config")
+    assert service_account.prefer_service_account(TARGET) == TARGET
+
+
+def test_an_inventory_for_a_pod_is_refused_elsewhere():
+    target = read(MINIMAL.replace("context: prod", "service_account: true")).target
+    kubectl = Kubectl(target, proxy=FakeApi(PLAIN))
+    assert require_access(kubectl, TO_CHECK) == []
+    service_account.TOKEN.unlink()
+    with pytest.raises(RemoteError, match="automountServiceAccountToken"):
+        require_access(kubectl, TO_CHECK)
+
+
+def test_a_context_beside_the_service_account_is_rejected():
+    with pytest.raises(InventoryError, match="service_account"):
+        read(MINIMAL + "  service_account: true\n")
