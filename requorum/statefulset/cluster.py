@@ -51,8 +51,9 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
         run = self.run
         run.session.temporary.announce = lambda text: console.write(labelled("note", text), "")
         needed = {"checks": TO_CHECK, "plan": TO_READ_DATA}.get(run.mode, TO_RECOVER)
+        # A login plugin may prompt, so no progress is shown yet.
+        run.missing_permissions = require_access(run.session.kubectl, needed)
         with reporting_progress(run, console.write, console.status):
-            run.missing_permissions = require_access(run.session.kubectl, needed)
             if may_change:  # A survey would be out of date at once, and its pods would be in the other run's way.
                 self.require_unlocked(console)
             examine_statefulset(run)

@@ -32,6 +32,7 @@ from requorum.statefulset.rules.misplaced import describe_misplaced_data
 from requorum.statefulset.rules.traps import find_unknown_settings
 from requorum.statefulset.rules.work import RefusalError, Work
 from requorum.statefulset.run import StatefulSetRun
+from requorum.statefulset.trial import check_admission
 
 SETTLE_SECONDS = 40
 """How long pods get to start and to elect a leader. DNS may cache the absence of a new pod for 30 seconds."""
@@ -53,6 +54,10 @@ def examine_statefulset(run: StatefulSetRun) -> None:
     if run.mode == "checks" or (run.mode == "preconditions" and is_healthy):
         run.certificates = survey_certificates(run.session.surveyor, run.survey)
     run.session.temporary.dismiss()
+    diagnosis = run.current_diagnosis
+    if not diagnosis.problems:
+        run.prepare_session()
+        run.diagnosis = diagnosis.refused(check_admission(run.session, run.survey, run.work, run.database_size))
     run.surveyed_at = time.monotonic()
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from requorum.changes.executor import Executor, Model
+from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.base_run import BaseRun
 from requorum.engine.roles import CONTROL_NODE
@@ -105,7 +106,13 @@ class StatefulSetRun(BaseRun):
         if self.lock:
             self.lock.close()
 
+    def prepare_session(self) -> None:
+        """Pass the survey on to this process's session. A rebuild's pods hold the snapshot and a sandbox's WAL."""
+        if self.surveyed:
+            self.session.prepare(self.surveyed, self.database_size + 2 * SEGMENT if self.work.forecast else 0)
+
     def executor(self, step: str) -> Executor:
+        self.prepare_session()
         shells = {name: MemberShell(self.session, name) for name in (CONTROL_NODE, *self.inventory.pods)}
         model = Model({}) if self.mode == "plan" else None
         return Executor(shells, self.journal, step, model=model, alive=self.has_controller)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from requorum.audit.journal.file import utc_now
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
-from requorum.statefulset.access.kubectl import Kubectl, wait_out
+from requorum.statefulset.access.kubectl import Kubectl, RepeatFailedError, wait_out
 from requorum.statefulset.facts.marker import MARKER
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.settings import Json
@@ -75,6 +75,9 @@ class StatefulSetLock:
         for _ in range(_ATTEMPTS):  # The controller's updates of the status cause conflicts too.
             workload = self._kubectl.workload()
             state = LockState.of(workload)
+            if state.holder == self._holder:  # The answer to the patch was lost.
+                self._hold()
+                return
             if is_breaking:
                 state = replace(state, heartbeat=seen.heartbeat)
             if state != seen:
@@ -84,8 +87,7 @@ class StatefulSetLock:
                 "annotations": {LOCK: self._holder, HEARTBEAT: utc_now()},
             }
             if self._kubectl.patch_workload({"metadata": metadata}):
-                self._is_taken = True
-                start_daemon(self._beat, name="requorum-heartbeat")
+                self._hold()
                 return
         raise LockedError("Another run has worked on the StatefulSet since the survey.", "Run the same command again.")
 
@@ -93,8 +95,12 @@ class StatefulSetLock:
         """Apply a JSON patch to the StatefulSet and renew the lock. Raises RemoteError, also if the lock is lost."""
         try:
             self._patch(self._kubectl if operations else self._kubectl.unrecorded, operations)
-        except RemoteError:
-            holder = LockState.of(self._kubectl.workload()).holder
+        except RemoteError as error:
+            workload = self._kubectl.workload()
+            holder = LockState.of(workload).holder
+            # A patch that removes something fails when it is repeated.
+            if isinstance(error, RepeatFailedError) and self._has_applied(operations, workload):
+                return
             if holder == self._holder:
                 raise
             raise RemoteError(
@@ -116,6 +122,16 @@ class StatefulSetLock:
             with suppress(RemoteError):
                 self._patch(self._kubectl.unrecorded, _removals())
 
+    def _hold(self) -> None:
+        self._is_taken = True
+        start_daemon(self._beat, name="requorum-heartbeat")
+
+    def _has_applied(self, operations: Sequence[Json], workload: Workload) -> bool:
+        expected = {annotation_path(LOCK): self._holder}
+        for operation in operations:
+            expected[operation["path"]] = operation.get("value", "")
+        return bool(operations) and all(_look_up(workload.manifest, path) == expected[path] for path in expected)
+
     def _patch(self, kubectl: Kubectl, operations: Sequence[Json]) -> None:
         is_own = {"op": "test", "path": annotation_path(LOCK), "value": self._holder}
         patch = [is_own, setting(annotation_path(HEARTBEAT), utc_now()), *operations]
@@ -129,3 +145,11 @@ class StatefulSetLock:
 
 def _removals() -> list[Json]:
     return [{"op": "remove", "path": annotation_path(name)} for name in (LOCK, HEARTBEAT)]
+
+
+def _look_up(manifest: Json, path: str) -> object:
+    """Return the field at the path of a JSON patch; an empty string if there is none."""
+    *parents, key = (part.replace("~1", "/") for part in path.split("/")[1:])
+    for parent in parents:
+        manifest = manifest.get(parent, {})
+    return manifest.get(key, "")

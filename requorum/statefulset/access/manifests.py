@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Literal
 
 from requorum.inventory.statefulset import Target
+from requorum.statefulset.access.downward import with_values_of
+from requorum.statefulset.access.identity import REQUIRED_SCC, is_current, with_identity_of
+from requorum.statefulset.access.resources import list_choices, with_resources
 from requorum.statefulset.access.shell import TOOLS_DIR, WORK_DIR
 from requorum.statefulset.facts.objects import (
     ABSENT_DIGEST,
@@ -15,6 +19,7 @@ from requorum.statefulset.facts.objects import (
     OWNER_LABEL,
     PURPOSE_LABEL,
     REVISION_LABEL,
+    Pod,
     Workload,
     find_etcd_container,
 )
@@ -47,16 +52,22 @@ _INSTALL_TOOLS = (
 )
 _WORK_MOUNT = {"name": CONTAINER, "mountPath": WORK_DIR}
 _NOBODY = 65534
+_MESH_SETTING = re.compile(r"([\w.-]+\.)?(istio|linkerd|kuma)\.io/(?!status$)")
+_NO_DISRUPTION = {"karpenter.sh/do-not-disrupt": "true", "karpenter.sh/do-not-evict": "true"}
+_SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 
 
 def shell_program(target: Target) -> str:
     return f"{TOOLS_DIR}/sh" if target.tools_image else "sh"
 
 
-def own_pod(workload: Workload, member: str, name: str, purpose: Purpose, node: str = "") -> Json:
+def own_pod(
+    workload: Workload, member: str, name: str, purpose: Purpose, node: str = "", model: Pod | None = None
+) -> Json:
     """Return an idle pod with a member's image, user, environment and mounts.
 
-    It has none of the template's labels, so that no Service sends it traffic and the StatefulSet does not adopt it.
+    Of the template's labels it has only those for a service mesh, so that no Service sends it traffic and the
+    StatefulSet does not adopt it. `model` is the pod that has or had the member's name.
     """
     template = workload.pod_spec
     spec = {key: template[key] for key in _KEPT_OF_POD if key in template}
@@ -73,13 +84,29 @@ def own_pod(workload: Workload, member: str, name: str, purpose: Purpose, node: 
     spec["containers"] = [_idle_container(workload, volumes, is_read_only=purpose != "maintenance")]
     if workload.target.tools_image:
         spec["initContainers"] = [_tools_container(workload)]
+    metadata = _own_metadata(workload, name, purpose)
+    if not node:  # GKE Autopilot moves such a pod to a node of its own.
+        metadata["annotations"][_SAFE_TO_EVICT] = "false"
+
+    pod: Json = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    pod = with_resources(pod, list_choices(workload.container, runs_etcd=purpose == "maintenance")[0])
+    original = model.manifest if model and is_current(workload, model) else member_pod(workload, member)
+    return with_identity_of(model, workload, with_values_of(original, pod))
+
+
+def _own_metadata(workload: Workload, name: str, purpose: Purpose) -> Json:
     labels = {OWNER_LABEL: workload.name, PURPOSE_LABEL: purpose}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels}, "spec": spec}
+    metadata: Json = {"name": name, "labels": labels, "annotations": dict(_NO_DISRUPTION)}
+    for kind in ("labels", "annotations"):
+        for key, value in workload.spec["template"]["metadata"].get(kind, {}).items():
+            if key == REQUIRED_SCC or _MESH_SETTING.match(key):
+                metadata[kind][key] = value
+    return metadata
 
 
-def placeholder_pod(workload: Workload, member: str) -> Json:
+def placeholder_pod(workload: Workload, member: str, model: Pod | None = None) -> Json:
     """Return a pod that holds a member's name without being scheduled, and so binds none of its claims to a node."""
-    pod = own_pod(workload, member, member, "maintenance")
+    pod = own_pod(workload, member, member, "maintenance", model=model)
     pod["spec"]["schedulerName"] = NO_SCHEDULER
     return pod
 
@@ -108,7 +135,6 @@ def _idle_container(workload: Workload, volumes: Mapping[str, Json], *, is_read_
         "name": CONTAINER,
         "command": [shell_program(workload.target), "-c", _IDLE],
         "volumeMounts": [*mounts, _WORK_MOUNT],
-        "resources": _resources(etcd),
     }
 
 
@@ -124,20 +150,10 @@ def _tools_container(workload: Workload) -> Json:
         "command": ["busybox", "sh", "-c", _INSTALL_TOOLS.replace("$", "$$")],  # Kubernetes halves them again.
         "securityContext": security,
         "volumeMounts": [_WORK_MOUNT],
-        "resources": _resources(workload.container),
     }
 
 
-def _resources(etcd: Json) -> Json:
-    """Keep etcd's limits, which a quota may require. Request little, so that the pod fits beside its member."""
-    own = etcd.get("resources", {})
-    if not own:
-        return {}
-    limits = {name: amount for name, amount in own.get("limits", {}).items() if name in ("cpu", "memory")}
-    return {"limits": limits, "requests": {"cpu": "10m", "memory": "16Mi"}}
-
-
-def member_pod(workload: Workload, name: str) -> Json:
+def member_pod(workload: Workload, name: str, model: Pod | None = None) -> Json:
     """Return the pod that the StatefulSet's controller would create for a member, and which it adopts."""
     pod = deepcopy(workload.spec["template"])
     pod["metadata"]["name"] = name
@@ -151,16 +167,20 @@ def member_pod(workload: Workload, name: str) -> Json:
         "subdomain": workload.spec.get("serviceName", ""),
         "volumes": list(workload.volumes(name).values()),
     }
-    return {"apiVersion": "v1", "kind": "Pod", **pod}
+    return with_identity_of(model, workload, {"apiVersion": "v1", "kind": "Pod", **pod})
 
 
 def absent_image(container: Json) -> str:
     return f"{container['image'].partition('@')[0]}@{ABSENT_DIGEST}"
 
 
-def parked_pod(workload: Workload, name: str) -> Json:
+def parking_patch(pod: Pod) -> Json:
+    return {"spec": {"containers": [{"name": pod.container["name"], "image": absent_image(pod.container)}]}}
+
+
+def parked_pod(workload: Workload, name: str, model: Pod | None = None) -> Json:
     """Return a member's own pod, which is scheduled as usual but can run neither etcd nor an init container."""
-    pod = member_pod(workload, name)
+    pod = member_pod(workload, name, model)
     for container in (find_etcd_container(pod["spec"]), *pod["spec"].get("initContainers", ())):
         container["image"] = absent_image(container)
     return pod

@@ -10,6 +10,7 @@ from requorum.inventory.statefulset import Target
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.login_plugin import log_in
 from requorum.statefulset.access.service_account import require_service_account
 
 
@@ -48,6 +49,7 @@ def require_access(kubectl: Kubectl, needed: Collection[Permission]) -> list[Per
             found=f"It leads to {server}, which may be another cluster.",
             advice="Set KUBECONFIG to this cluster's file. If its address has changed, edit `server` in the inventory.",
         )
+    log_in(kubectl)
     missing = [wanted for wanted in TO_RECOVER if not _is_allowed(kubectl, wanted)]
     if set(missing) & set(needed):
         [problem] = check_permissions(target, missing)

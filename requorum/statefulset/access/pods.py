@@ -2,23 +2,34 @@
 
 from __future__ import annotations
 
+import re
 import secrets
 import threading
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from typing import TypeVar
 
+from requorum.diagnosis.wording import lines
+from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
+from requorum.statefulset.access.admission import create_admitted
+from requorum.statefulset.access.identity import with_level
 from requorum.statefulset.access.kubectl import Kubectl, wait_out
 from requorum.statefulset.access.manifests import Purpose, own_pod, shell_program
+from requorum.statefulset.access.resources import storage_limit
+from requorum.statefulset.access.selinux import examine_denial
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.whole_claims import mount_whole_claims
-from requorum.statefulset.facts.objects import OWNER_LABEL, PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
+from requorum.statefulset.facts.objects import PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
 from requorum.statefulset.facts.survey import Replica
 from requorum.threads import map_concurrently
 
 START_SECONDS = 180
 """Enough to attach a volume to another node and to pull an image."""
 _HOPELESS = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError", "StartError")
+_MISSING_PROGRAM = re.compile(r"executable file .*not found|exec: .*no such file")
+_Read = TypeVar("_Read")
 TOOLS_ADVICE = (
     "If etcd's image has no shell, set `statefulset.tools_image` in the inventory to an image with a static BusyBox, "
     "such as busybox:musl. The nodes must be able to pull it."
@@ -34,22 +45,41 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) ->
     expected = f"Requorum's pod {name} starts"
 
     def find_obstacle() -> str:
-        pod = kubectl.unrecorded.pods().get(name)
+        pod = kubectl.unrecorded.pod(name)
         if pod is None or pod.is_terminating or not pod.is_ours:
             raise RemoteError(member, expected=expected, found="It was deleted.", advice="Run the same command again.")
         if pod.holdup.reason in PULL_FAILURES:
             advice = "Correct that image in the StatefulSet, or `statefulset.tools_image` in the inventory. Then rerun."
             raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=advice)
         if pod.has_ended or pod.holdup.reason in _HOPELESS:
-            raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=TOOLS_ADVICE)
+            raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=_advise(kubectl.target, pod))
         return "" if pod.is_running else str(pod.holdup) or "Pending"
 
     if obstacle := wait_out(find_obstacle, START_SECONDS):
         found = f"It has not started within {START_SECONDS} s: {obstacle}."
-        raise NotMountedError(
-            member, expected=expected, found=found, advice="Check its node and its volume, and rerun."
-        )
+        if pod := kubectl.pod(name):
+            found = lines(found, kubectl.read_warning(pod))
+        advice = _advise_events(kubectl.target, name)
+        beside = kubectl.pod(member)
+        if beside and (beside.is_running or beside.holdup.reason == "CrashLoopBackOff"):
+            # The volume is not lost, so this must not lead to the advice to give it up.
+            found = lines(found, "The member's own pod has the volume. A storage driver may refuse a second mount.")
+            raise RemoteError(member, expected=expected, found=found, advice=advice)
+        raise NotMountedError(member, expected=expected, found=found, advice=advice)
     return open_shell(kubectl, workload, member, name)
+
+
+def _advise(target: Target, pod: Pod) -> str:
+    if _MISSING_PROGRAM.search(pod.holdup.message):
+        return TOOLS_ADVICE
+    if pod.holdup.reason.startswith("OutOf"):
+        return f"Make room for one more pod on the node {pod.node}, and rerun."
+    return _advise_events(target, pod.name)
+
+
+def _advise_events(target: Target, name: str) -> str:
+    events = target.command("get", "events", f"--field-selector=involvedObject.name={name}")
+    return lines("Correct what Kubernetes reports, and rerun. Anyone who may list events can see more with:", events)
 
 
 def open_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) -> PodShell:
@@ -60,8 +90,7 @@ def remove_own_pods(kubectl: Kubectl, is_chosen: Callable[[Pod], bool], seconds:
     """Delete some of Requorum's pods for this StatefulSet, and return the names of those that are not gone in time."""
 
     def find_remaining() -> str:
-        own = [pod for pod in kubectl.unrecorded.pods().values() if pod.labels.get(OWNER_LABEL) == kubectl.target.name]
-        chosen = list(filter(is_chosen, own))
+        chosen = list(filter(is_chosen, kubectl.unrecorded.own_pods()))
         map_concurrently(kubectl.delete_pod, chosen)
         return ", ".join(pod.name for pod in chosen)
 
@@ -78,6 +107,8 @@ class TemporaryPods:
         self._starting_client = threading.Lock()
         self._names: set[str] = set()
         self._shells: dict[str, PodShell] = {}
+        self._levels: dict[str, str] = {}
+        self._used_space: Counter[str] = Counter()
 
     def reader(self, workload: Workload, replica: Replica) -> PodShell:
         """Return a pod that has a member's claims. Raises RemoteError."""
@@ -86,14 +117,40 @@ class TemporaryPods:
             self._shells[replica.name] = self._start(workload, replica.name, "reader", replica.pod or replica.holder)
         return self._shells[replica.name]
 
-    def client(self, workload: Workload, beside: Pod | None) -> PodShell:
-        """Return a pod that can run etcdctl. Raises RemoteError."""
+    def read(self, workload: Workload, replica: Replica, read: Callable[[PodShell], _Read]) -> _Read:
+        """Call a function with a reader. If SELinux denies it access, try the volume's level. Raises RemoteError."""
+        reader = self.reader(workload, replica)
+        try:
+            return read(reader)
+        except RemoteError as error:
+            if "Permission denied" not in error.found:
+                raise
+            denial = examine_denial(reader, workload.data_storage(replica.name).path, replica.pod)
+            if not denial.has_wrong_level or replica.name in self._levels:
+                error.advice = denial.advice
+                raise
+        self._levels[replica.name] = denial.needed_level
+        del self._shells[replica.name]
+        remove_own_pods(self._kubectl, lambda pod: pod.name == reader.pod, seconds=0)
+        return self.read(workload, replica, read)
+
+    def client(self, workload: Workload, beside: Pod | None, space: int = 0) -> PodShell:
+        """Return a pod that can run etcdctl, and that may write `space` more bytes. Raises RemoteError."""
         with self._starting_client:
-            if not self._shells:
+            shell = next((shell for shell in list(self._shells.values()) if self._has_space(shell, space)), None)
+            if shell is None:
                 self._announce("A temporary pod reads settings or runs etcdctl. It is removed afterwards.")
                 member = beside.name if beside else workload.pod_names(1)[0]
-                self._shells[""] = self._start(workload, member, "client", beside)
-            return next(iter(self._shells.values()))
+                shell = self._start(workload, member, "client", beside, space)
+                self._shells[shell.pod] = shell
+            self._used_space[shell.pod] += space
+            return shell
+
+    def _has_space(self, shell: PodShell, space: int) -> bool:
+        if not space:
+            return True
+        pod = self._kubectl.unrecorded.pod(shell.pod)
+        return pod is not None and storage_limit(pod.manifest) >= self._used_space[shell.pod] + space
 
     def dismiss(self) -> None:
         """Begin to delete the pods, without waiting for them."""
@@ -109,11 +166,13 @@ class TemporaryPods:
             self._announced.add(text)
             self.announce(text)
 
-    def _start(self, workload: Workload, member: str, purpose: Purpose, beside: Pod | None) -> PodShell:
+    def _start(self, workload: Workload, member: str, purpose: Purpose, beside: Pod | None, space: int = 0) -> PodShell:
         name = f"{member}-{purpose}-{secrets.token_hex(3)}"
         self._names.add(name)
-        pod = own_pod(workload, member, name, purpose, beside.node if beside else "")
-        self._kubectl.create_pod(mount_whole_claims(pod))
+        pod = own_pod(workload, member, name, purpose, beside.node if beside else "", beside)
+        if member in self._levels:
+            pod = with_level(self._levels[member], pod)
+        create_admitted(self._kubectl, workload, mount_whole_claims(pod), space)
         return await_shell(self._kubectl, workload, member, name)
 
     def _remove(self, kubectl: Kubectl, seconds: float) -> None:

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import IO, NamedTuple, cast
+from typing import IO, Any, NamedTuple, cast
 
 from requorum.remote.result import as_text
 
@@ -30,17 +30,31 @@ class Response(NamedTuple):
     status: int
     """0 if there was no response. `text` then says why."""
     text: str
+    retry_after: int = 0
+    is_timeout: bool = False
+    is_cut_off: bool = False
+    is_repeat: bool = False
+    """An earlier attempt of the request may have been carried out."""
 
     @property
     def is_success(self) -> bool:
         return 200 <= self.status < 300
 
     @property
+    def failure(self) -> dict[str, Any]:
+        """The API server's description of a failure; empty if the text is from something else, such as a proxy."""
+        with suppress(ValueError, TypeError):
+            if "message" in (status := dict(json.loads(self.text))):
+                return status
+        return {}
+
+    @property
+    def reason(self) -> str:
+        return str(self.failure.get("reason", ""))
+
+    @property
     def message(self) -> str:
-        """The reason for a failure."""
-        with suppress(ValueError, KeyError, TypeError):
-            return str(json.loads(self.text)["message"])
-        return self.text.strip() or f"HTTP status {self.status}"
+        return str(self.failure.get("message") or self.text.strip() or f"HTTP status {self.status}")
 
 
 class Proxy:
@@ -54,6 +68,7 @@ class Proxy:
 
     def request(self, method: str, path: str, body: object, content_type: str, seconds: float) -> Response:
         content = None if body is None else json.dumps(body).encode()
+        logged = len(self._read_log()) if self._supervisor else 0
         try:
             with closing(HTTPConnection("localhost")) as connection:
                 connection.sock = socket.socket(socket.AF_UNIX)
@@ -61,10 +76,15 @@ class Proxy:
                 connection.sock.connect(self._find_socket())
                 connection.request(method, path, content, {"Content-Type": content_type, "User-Agent": "requorum"})
                 response = connection.getresponse()
-                return Response(response.status, as_text(response.read()))
+                delay = response.getheader("Retry-After", "")
+                return Response(response.status, as_text(response.read()), int(delay) if delay.isdecimal() else 0)
         except TimeoutError:
-            return Response(0, f"kubectl got no answer within {seconds:.0f} s")
-        except (OSError, HTTPException) as error:
+            # A login plugin may be waiting for an answer to what it has printed.
+            printed = self._read_log()[logged:]
+            return Response(0, f"{printed}\nkubectl got no answer within {seconds:.0f} s", is_timeout=True)
+        except (HTTPException, ConnectionResetError) as error:
+            return Response(0, f"The answer was cut off: {error}", is_cut_off=True)
+        except OSError as error:
             return Response(0, self._read_log() or str(error))
 
     def close(self) -> None:

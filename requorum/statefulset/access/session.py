@@ -12,6 +12,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError, Result
 from requorum.remote.testinfra import READ_TAG
+from requorum.statefulset.access.admission import create_admitted
 from requorum.statefulset.access.crashes import CrashWatch
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
@@ -22,6 +23,8 @@ from requorum.statefulset.access.shell import TOOLS_DIR, PodShell
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.marker import MARKER, Marker, parse_marker
 from requorum.statefulset.facts.objects import CONTAINER, Pod, Workload
+from requorum.statefulset.facts.settings import Json
+from requorum.statefulset.facts.survey import Survey
 
 
 def maintenance_name(member: str) -> str:
@@ -42,9 +45,28 @@ class Session:
         self.crashes = CrashWatch(kubectl)
         self._shells: dict[str, PodShell] = {}
         self._last_leader = ""
+        self._models: dict[str, Pod] = {}
+        self.work_space = 0
+        """The bytes that a maintenance pod writes outside its claims."""
 
-    def pods(self) -> dict[str, Pod]:
-        return self.kubectl.unrecorded.pods()
+    def prepare(self, survey: Survey, work_space: int) -> None:
+        """Remember what new pods are derived from, since the members' pods may be gone by then."""
+        self.work_space = work_space
+        for name, replica in survey.replicas.items():
+            if pod := replica.pod or replica.holder:
+                self._models[name] = pod
+
+    def model_of(self, member: str) -> Pod | None:
+        return self._models.get(member)
+
+    def create_pod(self, workload: Workload, manifest: Json) -> None:
+        create_admitted(self.kubectl, workload, manifest, self.work_space)
+
+    def pod(self, name: str) -> Pod | None:
+        return self.kubectl.unrecorded.pod(name)
+
+    def pods(self, names: Sequence[str] | None = None) -> dict[str, Pod]:
+        return self.kubectl.unrecorded.pods(names)
 
     def marker(self) -> Marker:
         """Return the marker as it is now. The steps of a run pass their results on through it."""
@@ -59,7 +81,7 @@ class Session:
 
     def etcdctl(self, workload: Workload, member: str) -> Etcdctl:
         """Return the etcdctl in a member's present pod."""
-        pod = self.pods().get(member)
+        pod = self.pod(member)
         if pod is None or pod.is_ours or not pod.is_running:
             found = self.crashes.explain(pod)
             raise EtcdctlError(member, expected="a running member", found=found, advice="Run the same command again.")
@@ -67,8 +89,8 @@ class Session:
 
     def leader(self, workload: Workload, members: Sequence[str]) -> Etcdctl:
         """Return the etcdctl of the leader. With authentication, a follower cannot promote a learner."""
-        for pod in sorted(self.pods().values(), key=lambda pod: pod.name != self._last_leader):
-            if pod.name in members and pod.is_running and not pod.is_ours:
+        for pod in sorted(self.pods(members).values(), key=lambda pod: pod.name != self._last_leader):
+            if pod.is_running and not pod.is_ours:
                 etcdctl = self.surveyor.etcdctl(workload, pod)
                 with suppress(EtcdctlError):
                     status = etcdctl.status()
@@ -76,19 +98,20 @@ class Session:
                         self._last_leader = pod.name
                         return etcdctl
         found = "None of the members that keep their data is the leader."
-        for pod in self.pods().values():
-            if pod.name in members and not pod.is_running:
+        for pod in self.pods(members).values():
+            if not pod.is_running:
                 found += f"\n{pod.name}: {self.crashes.explain(pod)}"
         raise EtcdctlError(", ".join(members), expected="a leader", found=found, advice="Run the same command again.")
 
     def fetch_snapshot(self, workload: Workload, member: str, into: Path) -> Snapshot:
         etcdctl = self.etcdctl(workload, member)
-        return etcdctl.fetch_snapshot(self.temporary.client(workload, etcdctl.pod), into)
+        client = self.temporary.client(workload, etcdctl.pod, etcdctl.status().db_bytes)
+        return etcdctl.fetch_snapshot(client, into)
 
     def maintenance_shell(self, workload: Workload, member: str) -> PodShell:
         """Return the pod that may write to a stopped member's volume. It is never created here."""
         if member not in self._shells:
-            pod = self.pods().get(member)
+            pod = self.pod(member)
             name = maintenance_name(member) if pod and pod.is_parked else member
             self._shells[member] = open_shell(self.kubectl, workload, member, name)
         return self._shells[member]
@@ -108,13 +131,13 @@ class MemberShell:
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
         kubectl = self.session.kubectl
-        pod = self.session.pods().get(self.name)
+        pod = self.session.pod(self.name)
         words = ["exec", self.name]
         if pod and pod.is_ours:
             words += ["-c", CONTAINER, "--", shell_program(kubectl.target), "-c", f"PATH=$PATH:{TOOLS_DIR}; {script}"]
         else:
             words += ["-c", pod.container["name"] if pod else "etcd", "--", *_as_command(script)]
-        result = kubectl.attempt(words, seconds=seconds, host=self.name, shown=script)
+        result = kubectl.attempt(words, seconds=seconds, host=self.name, shown=script, is_repeatable=not change)
         if result.exit != 0 and "command terminated with exit code" not in result.stderr:
             expected = "the command runs in the pod"
             raise RemoteError(self.name, expected=expected, found=last_error(result.stderr), advice="Check the pod.")

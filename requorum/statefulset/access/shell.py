@@ -22,6 +22,7 @@ from requorum.remote import RemoteError, Result
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.result import as_text
 from requorum.statefulset.access.kubectl import TIMED_OUT, Kubectl, last_error
+from requorum.statefulset.access.retries import is_transient_exec
 from requorum.statefulset.facts.objects import CONTAINER
 from requorum.threads import start_daemon
 
@@ -50,6 +51,14 @@ class Exchange:
         self.exit: int | None = None
         """The script's exit code, once its end marker has arrived."""
         start_daemon(self._kill_if_stalled, seconds)
+
+    def begin(self) -> bool:
+        """Let the script begin. Return False if the connection has failed before, so that it has not run."""
+        while received := self._output.readline(_MAX_LINE):
+            if as_text(received).strip() == self._marker:
+                self.write(b"\n")
+                return True
+        return False
 
     def write(self, data: bytes) -> None:
         with suppress(BrokenPipeError):  # The missing end marker reports that.
@@ -112,9 +121,9 @@ class PodShell:
         start = ["exec", "-i", self.pod, "-c", CONTAINER, "--"]
         frame = [self.program, "-c", load_script("frame.sh"), "frame", marker, self.work_dir, path]
         began = time.monotonic()
-        with tempfile.TemporaryFile() as errors:
-            process = self.kubectl.start([*start, *frame, source, *arguments], errors)
-            with closing(Exchange(process, marker, seconds)) as exchange:
+        with tempfile.TemporaryFile(buffering=0) as errors:
+            words = [*start, *frame, source, *arguments]
+            with closing(self._connect(words, marker, seconds, errors)) as exchange:
                 yield exchange
                 list(exchange.lines())
             errors.seek(0)
@@ -131,3 +140,15 @@ class PodShell:
             found = last_error(stderr) or f"exit code {exchange.exit}"
             advice = "Correct what the message names, and run the same command again."
             raise RemoteError(self.member, expected=expected, found=found, advice=advice)
+
+    def _connect(self, words: Sequence[str], marker: str, seconds: float, errors: IO[bytes]) -> Exchange:
+        """Start a script. If that keeps failing, the result has no output and `errors` says why."""
+        backoff = self.kubectl.backoff()
+        while not (exchange := Exchange(self.kubectl.start(words, errors), marker, seconds)).begin():
+            errors.seek(0)
+            if not (is_transient_exec(as_text(errors.read()), is_repeatable=True) and backoff.pause()):
+                break
+            exchange.close()
+            errors.seek(0)
+            errors.truncate()
+        return exchange

@@ -13,6 +13,7 @@ from requorum.statefulset.access.etcdctl import NO_SHELL, Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.pods import TemporaryPods
+from requorum.statefulset.access.retries import is_node_failure
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import Pod, Workload
@@ -22,7 +23,6 @@ from requorum.threads import map_concurrently, read_each
 MAX_MEMBERS = 15
 _COMPARISONS = 3
 """A compaction or a write can make equal members differ for a moment."""
-_NODE_FAILURE = re.compile("dial tcp|dialing backend|no route to host|i/o timeout|No agent available|got no answer")
 _LOOKUP_FAILURE = re.compile(r"lookup [\w.-]+[^\"\\]*")
 
 
@@ -54,7 +54,7 @@ class Surveyor:
         def read(name: str) -> Replica:
             own_claims = {claim: claims.get(claim) for claim in workload.claim_names(name)}
             replica = Replica(name, workload.settings(name), claims=own_claims)
-            pod = pods.get(name)
+            pod = pods.get(name) or self.kubectl.pod(name)  # It may be outside the range, and still be ending.
             if pod is None or pod.is_ours:
                 return replace(replica, holder=pod)
             replica = replace(replica, pod=pod)
@@ -107,7 +107,7 @@ class Surveyor:
         if not pod.node:
             return replica
         logs = [self.kubectl.read_log(pod)]
-        if not logs[0].is_success and _NODE_FAILURE.search(logs[0].message):
+        if not logs[0].is_success and is_node_failure(logs[0]):
             return replace(replica, node_error=last_error(logs[0].message))
         if pod.is_running and pod.restarts and replica.status is None:
             logs.insert(0, self.kubectl.read_log(pod, previous=True))

@@ -73,7 +73,7 @@ class WithdrawPod(ClusterChange):
         return f"delete the pod {self.host}, and remove its labels"
 
     def apply(self, session: Session) -> bool:
-        pod = session.pods().get(self.host)
+        pod = session.pod(self.host)
         if pod is None or pod.is_ours:
             return False
         session.kubectl.delete_pod(pod)  # This comes first, because no controller deletes a pod without labels.

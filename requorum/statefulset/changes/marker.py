@@ -49,7 +49,7 @@ class EnterStage(ClusterChange):
             return False
         rebuild = replace(marker.rebuild, stage=self.stage)
         if self.stage == "installing":
-            holders = {name: pod.uid for name, pod in session.pods().items() if pod.is_ours}
+            holders = {name: pod.uid for name, pod in session.pods(rebuild.pods).items() if pod.is_ours}
             rebuild = replace(rebuild, holders=tuple(holders.get(name, "") for name in rebuild.pods))
         session.write_marker(replace(marker, rebuild=rebuild))
         return True

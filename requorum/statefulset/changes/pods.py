@@ -13,7 +13,7 @@ from requorum.audit.journal.file import utc_now
 from requorum.changes.base import ChangeFailedError
 from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.lock import HEARTBEAT, setting
-from requorum.statefulset.access.manifests import absent_image, member_pod, own_pod, parked_pod, placeholder_pod
+from requorum.statefulset.access.manifests import member_pod, own_pod, parked_pod, parking_patch, placeholder_pod
 from requorum.statefulset.access.pods import START_SECONDS, await_shell, remove_own_pods
 from requorum.statefulset.access.session import Session, maintenance_name
 from requorum.statefulset.changes.base import ClusterChange
@@ -45,9 +45,9 @@ def _hold(session: Session, workload: Workload, name: str, pod: Pod | None) -> b
     """Take one step towards a maintenance pod under a member's name, and return whether it is there."""
     if pod is None:
         if _has_volume(session, workload, name):
-            session.kubectl.create_pod(own_pod(workload, name, name, "maintenance"))
+            session.create_pod(workload, own_pod(workload, name, name, "maintenance", model=session.model_of(name)))
         else:
-            session.kubectl.create_pod(placeholder_pod(workload, name))
+            session.create_pod(workload, placeholder_pod(workload, name, session.model_of(name)))
         return False
     is_outdated = pod.is_placeholder and _has_volume(session, workload, name)
     if pod.is_ours and not (pod.has_ended or pod.is_terminating or is_outdated):
@@ -63,8 +63,7 @@ def _has_volume(session: Session, workload: Workload, name: str) -> bool:
 
 def _park(session: Session, pod: Pod) -> None:
     if not pod.is_parked:
-        container = {"name": pod.container["name"], "image": absent_image(pod.container)}
-        session.kubectl.patch_pod(pod, {"spec": {"containers": [container]}})
+        session.kubectl.patch_pod(pod, parking_patch(pod))
 
 
 def _find_unparked(session: Session, pod: Pod) -> str:
@@ -104,7 +103,7 @@ class HoldNames(ClusterChange):
     def apply(self, session: Session) -> None:
         def find_unheld() -> str:
             _scale(session, 0)  # This is repeated, because something may keep restoring the replicas.
-            pods = session.pods()
+            pods = session.pods(self.names)
             held = read_each(self.names, lambda name: _hold(session, self.workload, name, pods.get(name)))
             if unheld := [name for name in self.names if not held[name]]:
                 return f"The pods {', '.join(unheld)} do not end, or something keeps scaling the StatefulSet up."
@@ -122,7 +121,7 @@ class StopMember(ClusterChange):
 
     def apply(self, session: Session) -> None:
         def find_running() -> str:
-            pod = session.pods().get(self.host)
+            pod = session.pod(self.host)
             if pod is None or pod.is_ours or pod.is_terminating or pod.has_ended:
                 return "" if _hold(session, self.workload, self.host, pod) else "Its pod has not ended."
             return _find_unparked(session, pod)
@@ -145,13 +144,14 @@ class BindClaims(ClusterChange):
         def find_unbound() -> str:
             if not set(self.workload.claim_names(self.host)) <= set(session.kubectl.unrecorded.claims()):
                 return "The StatefulSet has not created its claims."
-            pod = session.pods().get(self.host)
+            pod = session.pod(self.host)
             if pod and pod.is_placeholder:
                 session.kubectl.delete_pod(pod)
-                pod = session.pods().get(self.host)
+                pod = session.pod(self.host)
             if pod is None:
-                session.kubectl.create_pod(parked_pod(session.kubectl.unrecorded.workload(), self.host))
-                pod = session.pods().get(self.host)  # The controller may have been faster.
+                present = session.kubectl.unrecorded.workload()
+                session.create_pod(present, parked_pod(present, self.host, session.model_of(self.host)))
+                pod = session.pod(self.host)  # The controller may have been faster.
             if pod is None or pod.is_terminating:
                 return "Its old pod has not ended."
             return "" if pod.is_ours else _find_unparked(session, pod)
@@ -172,13 +172,13 @@ class MountVolume(ClusterChange):
         if not pod.is_ours:
             name = maintenance_name(self.host)
             remove_own_pods(session.kubectl, lambda earlier: earlier.name == name)
-            session.kubectl.create_pod(own_pod(self.workload, self.host, name, "maintenance", pod.node))
+            session.create_pod(self.workload, own_pod(self.workload, self.host, name, "maintenance", pod.node, pod))
         await_shell(session.kubectl, self.workload, self.host, name)
 
 
 def require_stopped(session: Session, name: str) -> Pod:
     """Return the pod that keeps a member from running. Raises ChangeFailedError if it is gone."""
-    pod = session.pods().get(name)
+    pod = session.pod(name)
     if pod is None or pod.is_terminating or not (pod.is_ours or pod.is_parked):
         raise ChangeFailedError(f"Something has deleted the pod {name}, so etcd may be using its volume again.")
     return pod
@@ -208,7 +208,7 @@ class StartMember(ClusterChange):
         return f"create the pod {self.host} again, from the StatefulSet's template"
 
     def apply(self, session: Session) -> None:
-        pods = session.pods()
+        pods = session.pods([self.host, maintenance_name(self.host)])
         if maintenance_name(self.host) in pods:  # The new pod may need the volume on another node.
             session.kubectl.delete_pod(pods[maintenance_name(self.host)])
         old = pods.get(self.host)
@@ -216,9 +216,10 @@ class StartMember(ClusterChange):
             session.kubectl.delete_pod(old)
 
         def find_old() -> str:
-            pod = session.pods().get(self.host)
+            pod = session.pod(self.host)
             if pod is None:
-                session.kubectl.create_pod(member_pod(session.kubectl.unrecorded.workload(), self.host))
+                present = session.kubectl.unrecorded.workload()
+                session.create_pod(present, member_pod(present, self.host, session.model_of(self.host)))
             return "Its old pod has not ended." if pod and old and pod.uid == old.uid else ""
 
         self._await(find_old)
@@ -230,7 +231,7 @@ class ResumeMember(StartMember):
 
     def apply(self, session: Session) -> None:
         def find_unloaded() -> str:
-            pod = session.pods().get(self.host)
+            pod = session.pod(self.host)
             if pod and (pod.last_exit or _LOADED.search(session.kubectl.unrecorded.read_log(pod).text)):
                 return ""
             return "etcd has not loaded its data."

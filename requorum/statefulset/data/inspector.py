@@ -173,7 +173,10 @@ class VolumeInspector:
         if name not in self._listings:
             begun = self.survey.rebuild
             run = begun.name if begun and begun.stage == "stopping" else "none"
-            self._listings[name] = list_volume(self._reader(name), Directories.of(self.survey.workload, name, run))
+            directories = Directories.of(self.survey.workload, name, run)
+            self._listings[name] = self._session.temporary.read(
+                self.survey.workload, self.survey.replicas[name], lambda reader: list_volume(reader, directories)
+            )
         return self._listings[name]
 
     def _read(self, name: str) -> Volume:

@@ -155,6 +155,8 @@ class Pod(KubernetesObject):
 
     @property
     def holdup(self) -> Holdup:
+        if self.has_ended and self.status.get("reason"):  # The kubelet has rejected or evicted the whole pod.
+            return Holdup(self.status["reason"], self.status.get("message", ""))
         for condition in self.status.get("conditions", ()):
             if condition["type"] == "PodScheduled" and condition["status"] == "False":
                 return Holdup("Unschedulable", condition.get("message", ""))

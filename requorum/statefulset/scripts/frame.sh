@@ -7,6 +7,10 @@ export WORK="$2" PATH="$PATH:$3" LC_ALL=C ETCDCTL_API=3
 script=$4
 shift 4
 
+# The script begins only when the caller has answered, so a connection that fails earlier is safe to try again.
+echo "$marker"
+read -r _ || exit 1
+
 # The script of a killed run may still be at work.
 while [ -s "$WORK/busy" ] && kill -0 "$(cat "$WORK/busy")" 2> /dev/null; do
     sleep 0.2

@@ -19,6 +19,10 @@ CLAIMS = "/api/v1/namespaces/shop/persistentvolumeclaims"
 REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 
+def failure(code: int, reason: str, message: str = "") -> Response:
+    return Response(code, json.dumps({"kind": "Status", "code": code, "reason": reason, "message": message or reason}))
+
+
 class FakeApi:
     """Takes the place of `Proxy`."""
 
@@ -62,8 +66,12 @@ class FakeApi:
             return {"items": list(self.claims.values())}
         if method == "PATCH" and path.startswith(PODS) and body == {"metadata": {"labels": None}}:
             return self._remove_labels(path.removeprefix(f"{PODS}/"))
-        if (method, path) == ("GET", PODS):
-            return {"items": list(self.pods.values())}
+        if (method, path) == ("GET", f"{PODS}?labelSelector=requorum/statefulset%3Detcd"):
+            return {"items": [pod for pod in self.pods.values() if Pod(pod).is_ours]}
+        if (method, path.rpartition("/")[0]) == ("GET", PODS):
+            return self.pods.get(path.rpartition("/")[2], failure(404, "NotFound"))
+        if (method, path) == ("POST", f"{PODS}?dryRun=All"):
+            return failure(409, "AlreadyExists") if Pod(body).name in self.pods else body
         if (method, path) == ("POST", PODS):
             return self._create_pod(body)
         if method == "DELETE" and path.startswith(PODS):
@@ -102,7 +110,7 @@ class FakeApi:
     def _create_pod(self, manifest: Json) -> Json | Response:
         name = manifest["metadata"]["name"]
         if name in self.pods:
-            return Response(409, "AlreadyExists")
+            return failure(409, "AlreadyExists")
         container = manifest["spec"]["containers"][0]["name"]
         manifest["metadata"]["uid"] = uuid.uuid4().hex
         manifest["status"] = {"phase": "Running", "containerStatuses": [{"name": container, "state": {"running": {}}}]}

@@ -22,7 +22,7 @@ shift
 
 case ${FAKE_FAULT:-} in
     "") exec "$@" ;;
-    truncate-before:*) head -n 1 | "$@" | sed "/^${FAKE_FAULT#*:}/,\$d" ;;
+    truncate-before:*) sed -u 2q | "$@" | sed -u "/^${FAKE_FAULT#*:}/,\$d" ;;
     output:*) "$@" | sed -u "${FAKE_FAULT#*:}" ;;
     input:*) sed -u "${FAKE_FAULT#*:}" | "$@" ;;
 esac

@@ -45,7 +45,8 @@ def test_a_pod_has_the_members_identity_without_its_behaviour(chart, purpose):
     manifest = own_pod(chart, "etcd-1", "etcd-1-own", purpose, "node-1")
     spec = manifest["spec"]
     [container] = spec["containers"]
-    for key in ("image", "env", "securityContext"):
+    assert container["env"] == [{"name": "POD", "value": "etcd-1"}]
+    for key in ("image", "securityContext"):
         assert container[key] == chart.container[key]
     assert spec["securityContext"] == chart.pod_spec["securityContext"]
     assert spec["nodeName"] == "node-1"

@@ -17,7 +17,8 @@ from tests.unit.statefulset.builders import (
 from tests.unit.statefulset.fake_api import FakeApi
 
 
-def test_a_check_prints_the_role_without_which_a_recovery_is_refused():
+def test_a_check_prints_the_role_without_which_a_recovery_is_refused(fake_program):
+    fake_program("kubectl", '[ "$3 $4" = "config view" ]')
     api = FakeApi(PLAIN)
     api.denied_verbs = {"patch"}
     kubectl = Kubectl(TARGET, proxy=api)

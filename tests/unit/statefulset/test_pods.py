@@ -84,4 +84,4 @@ def test_a_name_is_held_without_binding_a_new_claim(api, session):
     api.claims["data-etcd-1"]["status"]["phase"] = "Pending"
     del api.claims["data-etcd-2"]
     apply(session, HoldNames("", TRICKY, PODS))
-    assert [session.pods()[name].is_placeholder for name in PODS] == [False, True, True]
+    assert [session.pod(name).is_placeholder for name in PODS] == [False, True, True]
