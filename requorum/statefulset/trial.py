@@ -19,7 +19,10 @@ from requorum.threads import read_each
 def check_admission(session: Session, survey: Survey, work: Work, database_size: int) -> list[Problem]:
     """Return the first refusal, since one policy usually refuses the pods of all members. Raises RemoteError."""
     restarted = {*work.start, *work.replaced}
-    sources = work.kept[:1] if work.repairs and not work.forecast else ()
+    # A client saves the snapshot of a repair. It also shows whether a rebuild's pods get their storage, because it
+    # fits into a quota that has no room for them yet.
+    sources = work.kept[:1] if work.repairs or session.work_space else ()
+    space = session.work_space or database_size
 
     def check(name: str) -> Problem | None:
         try:
@@ -27,7 +30,7 @@ def check_admission(session: Session, survey: Survey, work: Work, database_size:
                 _try_pods(session, survey, work, survey.replicas[name])
             if name in sources:
                 client = own_pod(survey.workload, name, f"{name}-client", "client", model=session.model_of(name))
-                _try(partial(admission.fit, session.kubectl, survey.workload, client, database_size))
+                _try(partial(admission.fit, session.kubectl, survey.workload, client, space))
         except PodRefusedError as error:
             summary = lines("Kubernetes would refuse a pod that the recovery needs.", error.found)
             return Problem("pod-refused", name, summary, error.advice)

@@ -50,8 +50,11 @@ def fit(kubectl: Kubectl, workload: Workload, pod: Json, space: int) -> Json:
     runs_etcd = Pod(pod).labels[PURPOSE_LABEL] == "maintenance"
     *modest, own = list_choices(workload.container, runs_etcd=runs_etcd)
     for resources in modest:
-        with suppress(PodRefusedError):
+        try:
             return _fit_storage(kubectl.unrecorded, pod, resources, space)
+        except PodRefusedError as error:
+            if error.is_enlarged:  # More CPU or memory would not help.
+                raise
     return _fit_storage(kubectl.unrecorded, pod, own, space)
 
 

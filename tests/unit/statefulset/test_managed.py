@@ -189,6 +189,18 @@ def test_pods_are_tried_before_a_member_gives_up_its_own(response, codes):
     assert api.pods == {}
 
 
+def test_a_full_quota_does_not_hide_a_lack_of_storage():
+    def admit(method, path, body):
+        is_large = Pod(body).container["resources"]["limits"]["memory"] == "2Gi"
+        return fake_limit_range(method, path, body) or (QUOTA if is_large else None)
+
+    session = Session(Kubectl(TARGET, proxy=FakeManagedApi(admit)), None)
+    surveyed = survey(crashing(0, SIZED), of=SIZED)
+    session.prepare(surveyed, work_space=5 << 30)
+    [problem] = check_admission(session, surveyed, Work(kept=("etcd-0",), start=("etcd-0",)), 0)
+    assert "maximum ephemeral-storage" in problem.summary
+
+
 def test_a_pod_asks_to_stay_and_keeps_the_settings_for_the_mesh():
     chart = workload()
     template = chart.spec["template"]["metadata"]
