@@ -24,6 +24,7 @@ from requorum.parsing.utf8 import printable
 
 _PUBLIC_KEY_PREFIXES = (b"ssh-", b"ecdsa-sha2-", b"sk-", b"---- BEGIN SSH2 PUBLIC KEY")
 _MAX_KEY_BYTES = 1 << 16
+_MAX_SHOWN_PATH = 200
 _SUDO_FIX = "write true or false; for a sudo password use --ask-become-pass or REQUORUM_BECOME_PASSWORD"
 """The value is not shown, because it may be the password."""
 
@@ -144,7 +145,7 @@ def _is_known_hosts_entry(line: bytes) -> bool:
         return False
 
 
-def read_auth(value: Value | None, base_dir: Path) -> EtcdAuth | None:
+def read_auth(value: Value | None, base_dir: Path, *, allows_local_files: bool = False) -> EtcdAuth | None:
     """Return the section, if there is one. The password itself is read when a run starts."""
     if value is None:
         return None
@@ -167,12 +168,13 @@ def read_auth(value: Value | None, base_dir: Path) -> EtcdAuth | None:
         fix = "remove `user`: the certificate's common name is the user"
         value.reject("a user only together with a password", fix, "a user and a certificate")
     file = fields.get("password_file")
+    local_dir = base_dir if allows_local_files else None
     return EtcdAuth(
         user=_etcd_user(fields["user"]) if "user" in fields else "root",
         password_env=_variable(fields["password_env"]) if "password_env" in fields else "",
         password_file=read_path(file, base_dir, "a file on the control node") if file else None,
-        cert=_host_path(fields.get("cert")),
-        key=_host_path(fields.get("key")),
+        cert=_certificate_path(fields.get("cert"), local_dir),
+        key=_certificate_path(fields.get("key"), local_dir),
     )
 
 
@@ -188,6 +190,17 @@ def _variable(value: Value) -> str:
         value.reject("the name of an environment variable", fix, "another value")
         return ""
     return value.text() or ""
+
+
+def _certificate_path(value: Value | None, local_dir: Path | None) -> str:
+    """With `local_dir`, a path that is not absolute names a file on the control node."""
+    if value is None or local_dir is None or value.word.startswith("/"):
+        return _host_path(value)
+    fix = "write the path of a file on this machine, or an absolute path in the pod"
+    if "-----BEGIN" in value.word or len(value.word) > _MAX_SHOWN_PATH:
+        value.reject("a path", fix, "text that may be the file's content")
+        return ""
+    return str(read_file_path(value, local_dir, "a PEM file", fix) or "")
 
 
 def _host_path(value: Value | None) -> str:

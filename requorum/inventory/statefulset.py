@@ -183,5 +183,5 @@ def _read_etcd(section: Value | None, base_dir: Path) -> Etcd:
     if section is None:
         return Etcd("auto", hosts=())
     fields = section.fields(("auth", "bump_revision")) or {}
-    auth = read_auth(fields.get("auth"), base_dir)
+    auth = read_auth(fields.get("auth"), base_dir, allows_local_files=True)
     return Etcd("auto", hosts=(), auth=auth, bump_revision=read_bump_revision(fields.get("bump_revision")))

@@ -24,7 +24,8 @@ from requorum.statefulset.access.service_account import prefer_service_account
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.facts.lineage import Lineage
 from requorum.statefulset.facts.survey import Survey
-from requorum.statefulset.rules.causes import advise_plan, check_login
+from requorum.statefulset.rules.causes import advise_plan, find_pod_cause
+from requorum.statefulset.rules.login import check_asked
 
 
 class StatefulSetJob:
@@ -55,7 +56,13 @@ class StatefulSetJob:
         copy.rename(self._directory / SNAPSHOT)
         copy.parent.rmdir()
 
-        self.warnings += [f"{replica.name} does not serve." for replica in survey.failed]
+        for replica in survey.failed:
+            if replica.obstacle:
+                self.warnings.append(f"Requorum cannot ask {replica.name} ({replica.obstacle.value}).")
+            elif replica.node_error:
+                self.warnings.append(f"The node of {replica.name} is unreachable.")
+            else:
+                self.warnings.append(f"{replica.name} does not serve.")
         if survey.has_alarm(CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
         cluster_id = f"{survey.members.cluster_id:x}"
@@ -85,10 +92,11 @@ def _find_objections(survey: Survey) -> list[Problem]:
     if survey.marker:
         summary = f"Recovery {survey.marker.recovery} is changing the cluster, or was left unfinished."
         return [Problem("backup-during-recovery", "", summary, "Take the backup when it has ended.")]
+    if survey.is_quorum_unknown:
+        causes = [find_pod_cause(survey, replica) for replica in survey.failed if replica.node_error]
+        return [*check_asked(survey), *filter(None, causes)]
     if not survey.serving:
-        return list(check_login(survey)) or [
-            Problem("backup-no-quorum", "", "No member reports a quorum.", advise_plan())
-        ]
+        return [Problem("backup-no-quorum", "", "No member reports a quorum.", advise_plan())]
     if len(survey.histories) > 1:
         summary = "The pods serve different data, so it is unknown which has yours."
         return [Problem("backup-two-clusters", "", summary, advise_plan())]

@@ -140,6 +140,8 @@ def record_members(run: StatefulSetRun) -> None:
             state = "serving"
         elif replica.holder or replica.name in run.survey.fenced or (replica.pod and replica.pod.is_parked):
             state = "fenced"
+        elif replica.obstacle:
+            state = "unknown"
         elif replica.is_running:
             state = "not-serving"
         found = describe_replica(replica, run.volumes.get(replica.name))
@@ -157,6 +159,8 @@ def describe_replica(replica: Replica, volume: Volume | None) -> dict[str, str]:
     etcd = "down"
     if replica.is_serving:
         etcd = "serving"
+    elif replica.obstacle:
+        etcd = f"cannot ask ({replica.obstacle.value})"
     elif replica.node_error:
         etcd = "-"
     elif replica.status and replica.status.is_learner:

@@ -10,6 +10,7 @@ from requorum import progress
 from requorum.facts.shell import PROBE
 from requorum.platforms.patroni.elections import wait_for_cycle
 from requorum.platforms.patroni.rules import list_tasks
+from requorum.plugin.steps.assertions import require
 from requorum.problems import Problem
 from requorum.remote.testinfra import TestinfraHost
 from requorum.salvage.inspection.space import advise_on_writers
@@ -20,12 +21,14 @@ from requorum.statefulset.access.pods import START_SECONDS, TOOLS_ADVICE
 from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.data.patroni import ask_from
 from requorum.statefulset.facts.marker import Marker, parse_marker
+from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.operations import Operations
 from requorum.statefulset.rules.abort import plan_rollback
 from requorum.statefulset.rules.causes import explain_failure
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.fence import advise_on_fence
+from requorum.statefulset.rules.login import explain_obstacle
 from requorum.statefulset.rules.members import check_served_data
 from requorum.statefulset.rules.pod_files import explain_deleted_database
 from requorum.statefulset.rules.probes import advise_on_probe
@@ -42,6 +45,9 @@ from requorum.statefulset.rules.traps import (
 )
 from requorum.statefulset.run import StatefulSetRun
 from requorum.threads import map_concurrently
+
+_REFUSAL_SECONDS = 30
+"""How long a wait puts up with a refused login. A start script may still be creating the users."""
 
 
 class PodHost(TestinfraHost):
@@ -68,6 +74,7 @@ class StatefulSet:
         self.work = run.work
         self.operations = Operations(run)
         self._session = run.session
+        self._refused_since: dict[str, float] = {}
         self._workload = run.survey.workload
 
     @property
@@ -163,7 +170,10 @@ class StatefulSet:
                     self._session.surveyor.etcdctl(self._workload, pod).revision()
                     return None
                 except EtcdctlError as error:
+                    if error.obstacle:
+                        return self._explain_obstacle(name, error.obstacle, error.found)
                     found = error.found
+            self._refused_since.pop(name, None)
             return Problem(
                 "member-not-serving", name, found, "Run the same command again. Its survey looks for the cause."
             )
@@ -219,6 +229,15 @@ class StatefulSet:
     def check_template(self) -> list[Problem]:
         """Return a problem if the template, as it is now, would make a starting pod replace its data."""
         return list(check_start_without_quorum(self._read_objects()))
+
+    def _explain_obstacle(self, name: str, obstacle: Obstacle, error: str) -> Problem:
+        """Return why a member cannot be asked. If waiting will not help, fail the step."""
+        problem = explain_obstacle(self.survey.target, name, obstacle, error)
+        if obstacle is Obstacle.TLS or not obstacle.may_pass:
+            since = self._refused_since.setdefault(name, time.monotonic())
+            if time.monotonic() - since > _REFUSAL_SECONDS:
+                require([problem])
+        return problem
 
     def _read_objects(self) -> Survey:
         return self._session.surveyor.survey(skipped=self.survey.replicas)

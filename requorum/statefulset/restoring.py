@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cached_property
 from itertools import combinations
 
-from requorum.backups.snapshot_file import SnapshotError
+from requorum.backups.snapshot_file import SnapshotError, read_users
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.facts.host import MissingFactError
 from requorum.plugin.steps.step import note
@@ -14,9 +14,11 @@ from requorum.remote import temp_directory
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.compaction import compact_snapshot
 from requorum.statefulset.data.copies import Copies
+from requorum.statefulset.data.login import read_login
 from requorum.statefulset.data.sandbox import PodSandbox
 from requorum.statefulset.data.snapshot import Ingredients, describe_restored, digest_keys
 from requorum.statefulset.facts.marker import Restored
+from requorum.statefulset.rules.login import check_restored_login
 from requorum.statefulset.rules.members import ask_among_volumes
 from requorum.statefulset.rules.outage import check_accepted, check_no_greater_loss
 from requorum.statefulset.rules.work import Forecast
@@ -58,6 +60,12 @@ class StoppedVolumes:
         )
         if run.work.compacts_snapshot:
             snapshot = compact_snapshot(snapshot, PodSandbox(shell, run.version))
+        users = read_users(snapshot)
+        if users is not None:  # The forecast does not know a password that was set in the WAL.
+            workload = run.survey.workload
+            login = read_login(shell, workload, run.inventory.etcd.auth, with_password=True)
+            if problems := check_restored_login(login, workload.settings(shell.member), users):
+                raise SnapshotError(problems[0])
         peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
         cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
         return describe_restored(snapshot, run.bump.amount if run.bump else 0, cluster_id)

@@ -1,4 +1,4 @@
-"""Ask a member with the etcdctl of its own image. Certificates and passwords are used inside the pod."""
+"""Ask a member with the etcdctl of its own image."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import posixpath
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,20 +20,23 @@ from requorum.facts.state.api import MemberList, Status, denial_in, parse_hash, 
 from requorum.inventory import EtcdAuth
 from requorum.procedures.backup.verification import read_saved_snapshot
 from requorum.remote import RemoteError
-from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.recording import harmless
+from requorum.statefulset.access.credentials import Credentials, choose_credentials
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.shell import PodShell, load_script
 from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.facts.objects import OWNER_LABEL, Pod
+from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
 from requorum.statefulset.facts.settings import Settings
 
-NO_SHELL = '"sh": executable file not found'
 _Answer = TypeVar("_Answer")
 
 
 class EtcdctlError(RemoteError):
     """etcdctl has failed, or could not be run."""
+
+    obstacle: Obstacle | None = None
+    """Set if the failure says nothing about the member."""
 
 
 @dataclass(frozen=True)
@@ -44,27 +48,42 @@ class Etcdctl:
     settings: Settings
     auth: EtcdAuth | None
     relay: Callable[[], PodShell] | None = None
-    """Returns a pod from which to log in, if the member's image has no shell to pass the password on."""
+    """Returns a pod from which to log in, if the member's image has no shell to pass the credentials on."""
 
     def run(self, *words: str, seconds: int = 5, host: str = "") -> str:
         """Return the output of a command that is sent to this member, or from its pod to `host`."""
-        has_shell = self._needs_shell
-        etcdctl = [*self._command(host, seconds, has_shell=has_shell), *words]
-        start = ["exec", self.pod.name, "-c", self.pod.container["name"]]
-        shown = shlex.join(["kubectl", *start, "--", *etcdctl])
-        if words[0] != "get":  # The output of any other command has no keys.
-            shown = harmless(shown)
-        if has_shell:
-            start += ["-i", "--", "sh", "-c", load_script("etcdctl.sh"), "etcdctl"]
-        else:
-            start += ["--"]
-        limit = 2 * seconds + 10
-        result = self.kubectl.attempt([*start, *etcdctl], self._login, seconds=limit, host=self.pod.name, shown=shown)
-        if NO_SHELL in result.stderr and self.relay:
+        if not self._needs_shell:
+            return self._run_in_member(words, seconds, host, has_shell=False)
+        try:
+            return self._run_in_member(words, seconds, host, has_shell=True)
+        except EtcdctlError as error:
+            if error.obstacle is not Obstacle.NO_SHELL or (self.relay is None and self._has_other_endpoints):
+                raise
+        if self.relay:
             return self._run_in(self.relay(), words, seconds, host)
-        if result.exit != 0:
-            raise self._failure(words, denial_in(result.stderr) or last_error(result.stderr))
-        return result.stdout
+        try:
+            return self._run_in_member(words, seconds, host, has_shell=False)
+        except EtcdctlError as error:
+            if error.obstacle is Obstacle.LOGIN or (error.obstacle is Obstacle.TLS and self._credentials.pem):
+                error.obstacle = Obstacle.NO_SHELL
+            raise
+
+    def review(self, failure: EtcdctlError) -> Obstacle | None:
+        """Return the obstacle behind an unanswered request, after asking in the member's pod without a login.
+
+        A login also times out if etcd is only slow, or if the relay is cut off from it.
+        """
+        is_unanswered = failure.obstacle in (None, Obstacle.NO_ANSWER) and "etcdserver: " not in failure.found
+        if not is_unanswered or not self._needs_shell or self._has_other_endpoints:
+            return failure.obstacle
+        try:
+            self._run_in_member(["get", PROBE, "--keys-only"], 2, "", has_shell=False)
+        except EtcdctlError as error:
+            if error.obstacle is Obstacle.TLS and self._credentials.pem:  # This request had another certificate.
+                return failure.obstacle
+            if error.obstacle is not Obstacle.LOGIN:
+                return error.obstacle
+        return Obstacle.NO_ANSWER
 
     def status(self) -> Status:
         return self._query(parse_status, "endpoint", "status", seconds=2)
@@ -74,7 +93,14 @@ class Etcdctl:
 
     def revision(self) -> int:
         """Return the revision of a linearizable read, which only a member with quorum serves."""
-        return self._query(lambda output: int(json.loads(output)["header"]["revision"]), "get", PROBE, "--keys-only")
+        try:
+            return self._query(
+                lambda output: int(json.loads(output)["header"]["revision"]), "get", PROBE, "--keys-only"
+            )
+        except EtcdctlError as error:
+            if error.obstacle is not Obstacle.NO_SHELL or not denial_in(error.found):
+                raise
+        return self.status().revision  # etcd denies such a read only after the quorum has confirmed it.
 
     def count_keys(self) -> int:
         words = ["get", "", "--from-key", "--keys-only", "--limit=1"]
@@ -115,34 +141,57 @@ class Etcdctl:
             raise self._failure(words, f"Its snapshot has revision {snapshot.revision}, but it had served {revision}.")
         return snapshot
 
+    def _run_in_member(self, words: Sequence[str], seconds: int, host: str, *, has_shell: bool) -> str:
+        etcdctl = [*self._command(host, seconds, has_shell=has_shell), *words]
+        start = ["exec", self.pod.name, "-c", self.pod.container["name"]]
+        shown = shlex.join(["kubectl", *start, "--", *etcdctl])
+        if words[0] != "get":  # The output of any other command has no keys.
+            shown = harmless(shown)
+        stdin = b""
+        if has_shell:
+            start += ["-i", "--", "sh", "-c", load_script("etcdctl.sh"), "etcdctl"]
+            stdin = self._credentials.stdin
+        else:
+            start += ["--"]
+        limit = 2 * seconds + 10
+        result = self.kubectl.attempt([*start, *etcdctl], stdin, seconds=limit, host=self.pod.name, shown=shown)
+        if result.exit != 0:
+            errors = result.stderr
+            if result.stdout.startswith("OCI runtime"):  # Docker reports this on standard output.
+                errors = result.stdout
+            raise self._failure(words, last_error(denial_in(errors) or errors), errors)
+        return result.stdout
+
     def _run_in(self, shell: PodShell, words: Sequence[str], seconds: int, host: str = "") -> str:
         etcdctl = self._command(host or self.settings.peer_host or self.pod.address, seconds, has_shell=True)
         try:
-            return "\n".join(shell.run("etcdctl.sh", *etcdctl, *words, stdin=self._login, seconds=seconds + 60))
+            return "\n".join(
+                shell.run("etcdctl.sh", *etcdctl, *words, stdin=self._credentials.stdin, seconds=seconds + 60)
+            )
         except RemoteError as error:
-            raise self._failure(words, error.found) from None
+            raise self._failure(words, error.found, error.found) from None
 
     @property
     def _needs_shell(self) -> bool:
-        """A shell has to pass a password on, or to remove endpoints that may lead to another member."""
-        endpoints = self.settings.values.get("etcdctl-endpoints", "localhost")
-        if "," in endpoints or not any(own in endpoints for own in (self.pod.name, "localhost", "127.0.0.1")):
+        """A shell has to pass credentials on, or to remove endpoints that may lead to another member."""
+        if self._has_other_endpoints or self._credentials.pem or self._credentials.login:
             return True
-        if "ETCDCTL_USER" in self.settings.variables:
-            return False
-        return self.settings.has_root_password or bool(self.auth and self.auth.password_source)
+        return self.settings.has_root_password and "ETCDCTL_USER" not in self.settings.variables
 
     @property
-    def _login(self) -> bytes:
-        if self.auth and (password := EtcdLogin(self.auth).password):
-            return b"%s:%s\n" % (self.auth.user.encode(), password)
-        return b"\n"
+    def _has_other_endpoints(self) -> bool:
+        endpoints = self.settings.values.get("etcdctl-endpoints", "localhost")
+        return "," in endpoints or not any(own in endpoints for own in (self.pod.name, "localhost", "127.0.0.1"))
+
+    @cached_property
+    def _credentials(self) -> Credentials:
+        return choose_credentials(self.auth, self.settings, self.pod.manifest["spec"])
 
     def _command(self, host: str, seconds: int, *, has_shell: bool) -> list[str]:
         url = self.settings.client_url(host)
         flags = {"endpoints": url, "dial-timeout": f"{min(seconds, 5)}s", "command-timeout": f"{seconds}s"}
         if url.startswith("https:"):
-            flags |= self._tls_flags(is_by_name=bool(host) and host != self.pod.address)
+            flags |= self._tls_flags(is_by_name=bool(host) and host != self.pod.address, has_shell=has_shell)
         # etcdctl refuses a flag whose variable is set. Only a shell can remove that variable.
         taken = self.settings.variables - {"ETCDCTL_ENDPOINTS"} if has_shell else self.settings.variables
         words = [posixpath.join(self.settings.bin_dir, "etcdctl")]
@@ -151,7 +200,7 @@ class Etcdctl:
                 words.append(f"--{flag}={value}")
         return words
 
-    def _tls_flags(self, *, is_by_name: bool) -> dict[str, str]:
+    def _tls_flags(self, *, is_by_name: bool, has_shell: bool) -> dict[str, str]:
         """A certificate rarely lists the pod's own addresses, so only a connection by name is verified."""
         authority = self.settings.get("trusted-ca-file")
         flags = {"insecure-transport": "false"}
@@ -159,20 +208,25 @@ class Etcdctl:
             flags["cacert"] = authority
         else:
             flags["insecure-skip-tls-verify"] = "true"
-        if self.auth and self.auth.cert:
-            flags |= {"cert": self.auth.cert, "key": self.auth.key}
-        elif authority:
-            flags |= {"cert": self.settings.get("cert-file"), "key": self.settings.get("key-file")}
+        credentials = self._credentials
+        if credentials.pem and not has_shell:
+            credentials = choose_credentials(None, self.settings, self.pod.manifest["spec"])
+        if credentials.cert:
+            flags |= {"cert": credentials.cert, "key": credentials.key}
         return flags
 
     def _query(self, parse: Callable[[str], _Answer], *words: str, seconds: int = 5) -> _Answer:
         try:
             return parse(self.run(*words, "--write-out=json", seconds=seconds))
         except (ValueError, KeyError) as error:
-            raise self._failure(words, str(error)) from None
+            raise self._failure(words, f"Its output cannot be read: {error}", errors="") from None
 
-    def _failure(self, words: Sequence[str], found: str) -> EtcdctlError:
+    def _failure(self, words: Sequence[str], found: str, errors: str | None = None) -> EtcdctlError:
+        """Return the error to raise. With the error output of the request, it has the obstacle."""
         advice = lines("Read the member's log:", self.kubectl.target.command("logs", self.pod.name))
-        return EtcdctlError(
+        failure = EtcdctlError(
             self.pod.name, expected=f"`etcdctl {' '.join(words[:2])}` succeeds", found=found, advice=advice
         )
+        if errors is not None:
+            failure.obstacle = find_obstacle(errors, is_url_known=self.settings.is_known("listen-client-urls"))
+        return failure

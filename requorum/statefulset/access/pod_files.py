@@ -6,13 +6,13 @@ import time
 from collections.abc import Mapping
 
 from requorum.remote import RemoteError, Result
-from requorum.statefulset.access.etcdctl import NO_SHELL
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.shell import PodShell, load_script
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.certificates import PodCertificates, list_certificate_files, parse_certificates
 from requorum.statefulset.facts.clock import ClockOffset
 from requorum.statefulset.facts.objects import Pod
+from requorum.statefulset.facts.obstacles import is_shell_missing
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.threads import read_each
 
@@ -64,7 +64,7 @@ def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths:
     result = _run_in_member(surveyor.kubectl, replica.pod, "read the certificates", script, *paths.values())
     if result.exit == 0:
         return parse_certificates(result.stdout.splitlines(), paths)
-    if NO_SHELL not in result.stderr:
+    if not is_shell_missing(result.stderr):
         return PodCertificates(unread=f"the certificates could not be read: {last_error(result.stderr)}")
     if surveyor.temporary is None:
         return PodCertificates(unread=_NEEDS_POD)

@@ -9,7 +9,7 @@ from functools import cached_property, partial
 
 from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError
-from requorum.statefulset.access.etcdctl import NO_SHELL, Etcdctl, EtcdctlError
+from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.pods import TemporaryPods
@@ -17,6 +17,7 @@ from requorum.statefulset.access.retries import is_node_failure
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import Pod, Workload
+from requorum.statefulset.facts.obstacles import Obstacle, is_shell_missing
 from requorum.statefulset.facts.survey import RESTORE_LIST, Fingerprint, Replica, Survey, names_of
 from requorum.threads import map_concurrently, read_each
 
@@ -92,23 +93,20 @@ class Surveyor:
     def has_shell(self, pod: Pod) -> bool:
         """Return False if a running pod is known to have no shell."""
         words = ["exec", pod.name, "-c", pod.container["name"], "--", "sh", "-c", "true"]
-        return NO_SHELL not in self.kubectl.attempt(words, host=pod.name).stderr
+        return not is_shell_missing(self.kubectl.attempt(words, host=pod.name).stderr)
 
     def _ask(self, workload: Workload, replica: Replica, pod: Pod) -> Replica:
         if pod.is_running and not pod.is_parked and not pod.is_terminating:
-            etcdctl = self.etcdctl(workload, pod)
-            try:
-                status = etcdctl.status()
-                replica = replace(replica, status=status)
-                if status.leader and not status.is_learner:
-                    return replace(replica, revision=etcdctl.revision(), members=etcdctl.members())
-            except EtcdctlError as error:
-                replica = replace(replica, error=error.found)
-        if not pod.node:
+            replica = _query_member(self.etcdctl(workload, pod), replica)
+        if replica.is_serving or not pod.node:
             return replica
         logs = [self.kubectl.read_log(pod)]
         if not logs[0].is_success and is_node_failure(logs[0]):
-            return replace(replica, node_error=last_error(logs[0].message))
+            return replace(replica, obstacle=None, node_error=last_error(logs[0].message))
+        if replica.obstacle and replica.obstacle.may_pass:
+            replica = _query_member(self.etcdctl(workload, pod), replace(replica, error="", obstacle=None))
+            if replica.is_serving:
+                return replica
         if pod.is_running and pod.restarts and replica.status is None:
             logs.insert(0, self.kubectl.read_log(pod, previous=True))
         return replace(replica, log=parse_container_log("".join(log.text for log in logs if log.is_success)))
@@ -139,7 +137,10 @@ class Surveyor:
             revision = min(newest, replica.revision)
             value = etcdctl.hash(revision, status.db_bytes)
         except EtcdctlError as error:
-            return replace(replica, members=None, error=error.found)
+            if error.obstacle is Obstacle.NO_SHELL:
+                fingerprint = Fingerprint(status.cluster_id, min(newest, replica.revision), hash=None)
+                return replace(replica, fingerprint=fingerprint)
+            return replace(replica, members=None, error=error.found, obstacle=error.obstacle)
         return replace(replica, fingerprint=Fingerprint(status.cluster_id, revision, value))
 
     def _has_restore_list(self, survey: Survey) -> bool:
@@ -174,6 +175,20 @@ class Surveyor:
             if failure := _LOOKUP_FAILURE.search(error.found):
                 return failure[0]
         return ""
+
+
+def _query_member(etcdctl: Etcdctl, replica: Replica) -> Replica:
+    try:
+        status = etcdctl.status()
+        replica = replace(replica, status=status)
+        if status.leader and not status.is_learner:
+            return replace(replica, revision=etcdctl.revision(), members=etcdctl.members())
+    except EtcdctlError as error:
+        obstacle = etcdctl.review(error)
+        if replica.status and obstacle is Obstacle.UNKNOWN_URL:  # It has just answered at that URL.
+            obstacle = None
+        return replace(replica, error=error.found, obstacle=obstacle)
+    return replica
 
 
 def _count_members(workload: Workload, claims: Collection[str]) -> int:

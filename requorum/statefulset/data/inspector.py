@@ -26,11 +26,13 @@ from requorum.statefulset.access.pods import NotMountedError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.copies import Copies, Directories, fetch_volume, list_volume
+from requorum.statefulset.data.login import read_login
 from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.data.patroni import ask_from, check_runbook
 from requorum.statefulset.data.snapshot import Ingredients, refusing
 from requorum.statefulset.facts.certificates import list_certificate_files
 from requorum.statefulset.facts.clock import ClockOffset
+from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Listing, Volume
@@ -131,6 +133,10 @@ class VolumeInspector:
         may_show_old_keys = any(replica.is_running for replica in self.survey.replicas.values())
         elections = ask_from(self._reader(name), decisions)
         return elections.check(clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
+
+    def login(self, name: str, *, with_password: bool) -> Login:
+        auth = self._session.surveyor.auth
+        return read_login(self._reader(name), self.survey.workload, auth, with_password=with_password)
 
     def identify_request(self) -> str:
         checksum = self.given.sha256 if self.given else ""

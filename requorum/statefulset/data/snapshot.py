@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from requorum.backups.key_store import with_bump_record
-from requorum.backups.snapshot_file import SnapshotError, open_store, read_file, read_local
+from requorum.backups.snapshot_file import SnapshotError, open_store, read_file, read_local, read_users
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.etcd.bump import Bump, decide_bump
 from requorum.etcd.snapshot import RESCUE, Snapshot
@@ -26,6 +26,7 @@ from requorum.salvage.paths import PathProvider
 from requorum.salvage.rebuild import clear_alarms, decisions_for, rebuild
 from requorum.salvage.sources import Sources, find_writer
 from requorum.statefulset.data.copies import Copies
+from requorum.statefulset.data.login import predict_users
 from requorum.statefulset.data.patroni import remove_stale_keys
 from requorum.statefulset.facts.marker import Rebuild, Restored
 from requorum.statefulset.facts.volume import Volume
@@ -132,6 +133,7 @@ class Ingredients:
             is_kubernetes=given.is_kubernetes,
             sha256=given.sha256,
             patroni=given.patroni,
+            users=read_users(given),
         )
 
     def _forecast_salvage(self) -> Forecast:
@@ -145,6 +147,7 @@ class Ingredients:
             self._require_release(find_writer(chosen, sources.provider))
             chosen = sources.write_base(chosen)  # Only then does a rescue or a rewind show whose keys it has.
             patroni = find_after_replay(chosen.base.patroni if chosen.base else (), chosen.entries)
+            users = predict_users(chosen.base, chosen.entries, self.version)
             figures = summarize(chosen.rescue).describe() if chosen.rescue else ()
         # Intact volumes lack only what the others alone had. As on hosts, the confirmation is enough for that.
         is_damaged = any(volume.damage for volume in self.volumes.values())
@@ -161,6 +164,7 @@ class Ingredients:
             highest_revision=max(chosen.revision, sources.highest_revision),
             is_kubernetes=bool(chosen.base and chosen.base.is_kubernetes),
             patroni=patroni,
+            users=users,
         )
 
 

@@ -12,6 +12,7 @@ from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.log import ContainerLog
 from requorum.statefulset.facts.marker import Marker, Rebuild, Replacement
 from requorum.statefulset.facts.objects import REVISION_LABEL, Claim, Pod, Workload
+from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.settings import Settings
 
 RESTORE_LIST = "/snapshots/.disaster_recovery"
@@ -23,7 +24,8 @@ class Fingerprint(NamedTuple):
 
     cluster_id: int
     revision: int
-    hash: int
+    hash: int | None
+    """None if a check could not log in."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +49,8 @@ class Replica:
     """It is read only if the members differ."""
     error: str = ""
     """Why etcdctl has failed in its pod."""
+    obstacle: Obstacle | None = None
+    """Set if it could not be asked. It may then be serving."""
     node_error: str = ""
     """Why the API server cannot reach its node."""
     log: ContainerLog = field(default_factory=ContainerLog)
@@ -114,6 +118,22 @@ class Survey:
     @property
     def failed(self) -> list[Replica]:
         return [replica for replica in self.replicas.values() if not replica.is_serving]
+
+    @property
+    def unasked(self) -> list[Replica]:
+        """The members that could not be asked, except for those that an earlier run has already given up."""
+        given_up = {*self.fenced, *(replacement.pod for replacement in self.replacements)}
+        return [replica for replica in self.failed if replica.obstacle and replica.name not in given_up]
+
+    @property
+    def is_quorum_unknown(self) -> bool:
+        """No member is known to serve, but that may be only because of those that could not be asked."""
+        unreachable = [replica for replica in self.failed if replica.node_error and replica.name not in self.fenced]
+        return not self.serving and (bool(self.unasked) or 2 * len(unreachable) > len(self.replicas) - len(self.fenced))
+
+    @property
+    def lacks_hashes(self) -> bool:
+        return any(replica.fingerprint and replica.fingerprint.hash is None for replica in self.serving)
 
     @property
     def histories(self) -> list[list[Replica]]:

@@ -6,21 +6,19 @@ a new member would meet it too.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from requorum import invocation
 from requorum.audit.text import plural, size
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.preflight.space import SEGMENT
 from requorum.diagnosis.wording import command, lines, member_name
 from requorum.facts.machine.disk import Room
-from requorum.facts.state.api import MemberList, denial_in
+from requorum.facts.state.api import MemberList
 from requorum.inventory.statefulset import Target
 from requorum.problems import Evidence, Problem
-from requorum.statefulset.access.etcdctl import NO_SHELL
 from requorum.statefulset.facts.objects import PULL_FAILURES, REVISION_LABEL, Claim, Pod
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.login import explain_obstacle
 from requorum.statefulset.rules.probes import (
     find_logged_alarm,
     is_killed_by_probe,
@@ -166,6 +164,8 @@ def explain_failure(survey: Survey, replica: Replica) -> Problem:
     if pod is None or pod.is_parked:
         summary = "Requorum has stopped it." if pod or replica.holder else "Its pod does not exist."
         return Problem("member-stopped", replica.name, summary, advise_plan())
+    if replica.obstacle:
+        return explain_obstacle(survey.target, replica.name, replica.obstacle, replica.error)
     if replica.status is None and (problem := _find_lack_of_memory(pod)):
         return problem
     if replica.status is None and is_killed_by_probe(replica):
@@ -209,22 +209,3 @@ def _explain_probe(survey: Survey, replica: Replica, pod: Pod) -> Problem:
 
 def advise_plan() -> str:
     return lines("To see how this would be repaired, run:", command(invocation.command("plan")))
-
-
-def check_login(survey: Survey) -> Iterator[Problem]:
-    """Yield the members that could not be asked. They may be serving, so nothing can be concluded about the quorum."""
-    for replica in survey.failed:
-        if denial_in(replica.error) and not survey.serving:
-            summary = f"etcd refuses the login: {replica.error}"
-            remedy = "Give root's password or certificate under `etcd.auth` in the inventory."
-            yield Problem("auth-refused", replica.name, summary, remedy)
-        elif NO_SHELL in replica.error:
-            summary = "Its image has no shell, so etcdctl needs another pod to connect. A check creates none."
-            remedy = (
-                "Use `requorum plan`, or give the container ETCDCTL_USER and only its own address in ETCDCTL_ENDPOINTS."
-            )
-            yield Problem("auth-enabled", replica.name, summary, remedy)
-        elif "executable file not found" in replica.error:
-            yield Problem(
-                "etcdctl-missing", replica.name, "Its image has no etcdctl in PATH.", "Use an image that has it."
-            )

@@ -15,17 +15,18 @@ from requorum.etcd.storage.membership import quorum_of
 from requorum.problems import Problem
 from requorum.procedures.outlook import Outlook, add_decisions
 from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
+from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Survey, names_of
 from requorum.statefulset.rules.causes import (
     advise_plan,
     check_dns,
-    check_login,
     explain_failure,
     find_full_volume,
     find_pod_cause,
 )
 from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
-from requorum.statefulset.rules.members import check_served_data, check_strangers
+from requorum.statefulset.rules.login import check_asked, check_restored_login
+from requorum.statefulset.rules.members import check_served_data, check_strangers, examine_members
 from requorum.statefulset.rules.misplaced import check_left_behind
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.quota import is_full
@@ -57,7 +58,8 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
 
 
 def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) -> Work:
-    refuse_if(check_login(survey))
+    if not survey.serving:
+        _require_asked(survey, decisions, inspector)
     request = inspector.identify_request()
     rebuild = survey.rebuild
     if rebuild and _is_half_installed(survey, rebuild):
@@ -76,9 +78,25 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     work = None
     if survey.serving and not request and not is_stopping:
         work = plan_repair(survey, decisions, inspector)
-    work = work or plan_outage(survey, decisions, inspector, request, run)
+    if work is None:
+        _require_asked(survey, decisions, inspector)
+        work = plan_outage(survey, decisions, inspector, request, run)
+    refuse_if(check_asked(survey, among=work.kept), may_pass=True)
+    if work.rebuild and work.forecast:
+        replica = survey.replicas[work.rebuild.pods[0]]
+        users = work.forecast.users
+        login = inspector.login(replica.name, with_password=users is not None)
+        refuse_if(check_restored_login(login, replica.settings, users, is_predicted=not work.forecast.sha256))
     refuse_if(check_staged_image(survey, work.restarted))
     return replace(work, rebuild=work.rebuild or rebuild)
+
+
+def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -> None:
+    """Raise RefusalError if a member could not be asked. An expired certificate is named as the cause."""
+    if rejecting := [replica for replica in survey.unasked if replica.obstacle is Obstacle.TLS]:
+        examine_members(survey, rejecting, decisions, inspector)
+    may_pass = all(replica.obstacle and replica.obstacle.may_pass for replica in survey.unasked)
+    refuse_if(check_asked(survey), may_pass=may_pass)
 
 
 def _is_half_installed(survey: Survey, rebuild: Rebuild) -> bool:
@@ -140,9 +158,18 @@ def _is_restored_already(survey: Survey, request: str) -> bool:
 def _describe_state(survey: Survey) -> Diagnosis:
     """Return the verdict that the members' answers alone establish."""
     serving = names_of(survey.serving)
+    if survey.is_quorum_unknown:
+        names = ", ".join(replica.name for replica in survey.failed if replica.obstacle or replica.node_error)
+        meaning = "It is unknown whether the cluster has quorum."
+        return Diagnosis(Verdict.UNPROVEN, (f"Requorum cannot ask {names}.",), meaning=meaning)
     if len(survey.histories) != 1:
         return Diagnosis(Verdict.UNPROVEN, () if serving else ("No member serves a linearizable read.",))
     proof: list[str] = [Routine(f"These members serve linearizable reads of the same data: {', '.join(serving)}.")]
+    if survey.lacks_hashes:
+        proof = [
+            "The members' revisions agree, but their keys were not compared, because the image has no shell to log in with. "
+            f"{invocation.name('plan')} compares them from a temporary pod."
+        ]
     for replica in survey.serving:
         if replica.pod and replica.pod.restarts > 1 and (ending := replica.pod.last_exit):
             how = f"{ending.get('reason')}, exit code {ending.get('exitCode')}, at {ending.get('finishedAt')}"
@@ -153,6 +180,8 @@ def _describe_state(survey: Survey) -> Diagnosis:
     elif find_faults(survey):
         verdict = Verdict.DEGRADED
     meaning = "The cluster has quorum, but needs a repair." if verdict is Verdict.DEGRADED and not survey.failed else ""
+    if survey.unasked:
+        meaning = f"The cluster has quorum, but Requorum cannot ask {', '.join(names_of(survey.unasked))}."
     never_written = all(replica.revision <= 1 for replica in survey.serving)
     return Diagnosis(verdict, tuple(proof), meaning=meaning, members=serving, never_written=never_written)
 
@@ -188,6 +217,8 @@ def _describe_work(survey: Survey, work: Work) -> Diagnosis:
 def diagnose_without_volumes(survey: Survey) -> Diagnosis:
     """Return the verdict of a check, which creates no pod and so has only etcd's answers and the logs."""
     diagnosis = _describe_state(survey)
+    if survey.is_quorum_unknown:
+        return diagnosis
     if survey.marker and not survey.serving:
         return replace(
             diagnosis, verdict=Verdict.UNFINISHED, meaning="A recovery has begun, and has not finished.", down=True
@@ -200,12 +231,13 @@ def diagnose_without_volumes(survey: Survey) -> Diagnosis:
 
 def find_faults(survey: Survey) -> list[Problem]:
     """Return everything that keeps a cluster from being healthy, as far as that shows without its volumes."""
-    if refused := list(check_login(survey)):
-        return refused
     problems = [*check_served_data(survey), *check_dns(survey), *check_fence(survey)]
     problems += check_strangers(survey, survey.members.members, UNDECIDED)
     for replica in survey.failed:
         if replica.name in survey.fenced and replica.name not in survey.workload.pods_in_range:
+            continue
+        if replica.obstacle:
+            problems.append(explain_failure(survey, replica))
             continue
         if replica.settings.data_dir and not replica.claims:  # Any other remedy could replace the pod, and its data.
             problems += check_storage(survey, [replica])

@@ -7,12 +7,14 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from requorum.decisions import UNDECIDED, Decisions
+from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.etcd.storage.usage import Usage
 from requorum.facts.machine.disk import Room
 from requorum.platforms.patroni.elections import Prospect
 from requorum.problems import Problem
+from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.marker import Rebuild, Replacement
 from requorum.statefulset.facts.patroni import unpack_clusters
 from requorum.statefulset.facts.survey import Replica
@@ -37,6 +39,8 @@ class Forecast:
     sha256: str = ""
     """Set for a snapshot that is restored as it is."""
     patroni: tuple[PatroniCluster, ...] = ()
+    users: AuthStore | None = None
+    """Set if authentication is enabled."""
 
 
 @dataclass(frozen=True)
@@ -139,6 +143,9 @@ class Inspector(Protocol):
 
     def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
         """Return how Patroni's elections would end, as seen from beside a member."""
+
+    def login(self, name: str, *, with_password: bool) -> Login:
+        """Return the credentials for a member whose volume has been read."""
 
     def identify_request(self) -> str:
         """Return `Rebuild.request`. Raises RefusalError if the snapshot to restore is unusable."""

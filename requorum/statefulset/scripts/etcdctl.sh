@@ -1,6 +1,7 @@
 #!/bin/sh
-# Run etcdctl with a password, which stays out of every command line.
+# Run etcdctl with credentials, which stay out of every command line.
 # The first line of the input is USER:PASSWORD. If it is empty, the pod's own password for root is used.
+# A certificate and its key may follow. An empty line ends the input.
 # Usage: etcdctl.sh PROGRAM [ARGUMENT...]
 IFS= read -r login
 password=${ETCD_ROOT_PASSWORD:-}
@@ -9,6 +10,24 @@ login=${login:-${password:+root:$password}}
 if [ -n "$login" ]; then
     export ETCDCTL_USER="$login"
     unset ETCDCTL_PASSWORD
+fi
+
+read -r line
+if [ -n "$line" ]; then
+    # etcdctl reads the key several times, so a pipe is not enough. The file loses its name while it is still empty.
+    directory=/dev/shm
+    [ -w "$directory" ] || directory=${WORK:-/tmp}
+    if ! command -v rm > /dev/null || ! file=$(mktemp "$directory/requorum.XXXXXX"); then
+        echo "the shell cannot pass the certificate on" >&2
+        exit 1
+    fi
+    exec 3> "$file"
+    rm "$file" || exit
+    while [ -n "$line" ]; do
+        printf '%s\n' "$line" >&3
+        read -r line
+    done
+    export ETCDCTL_CERT=/proc/self/fd/3 ETCDCTL_KEY=/proc/self/fd/3
 fi
 unset ETCDCTL_ENDPOINTS
 exec "$@"

@@ -13,6 +13,7 @@ from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.facts.machine.disk import Room
 from requorum.platforms.patroni.elections import Elections, Prospect
 from requorum.problems import Problem
+from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.diagnose import diagnose_statefulset
@@ -29,6 +30,7 @@ class FakeInspector:
     """The pods whose data contradicts that of the rest."""
     request: str = ""
     predicted: Forecast | None = None
+    credentials: Login | None = None
 
     def __post_init__(self) -> None:
         self._read: dict[str, Volume] = {}
@@ -64,6 +66,10 @@ class FakeInspector:
     def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> Prospect:
         assert name in self._read
         return Elections(name, lambda urls: {}, decisions.accept_failover).check(clusters, may_choose_keys=True)
+
+    def login(self, name: str, *, with_password: bool) -> Login:
+        assert name in self._read
+        return self.credentials or Login()
 
     def identify_request(self) -> str:
         return self.request

@@ -7,6 +7,7 @@ import pytest
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.facts.machine.disk import Room
 from requorum.statefulset.facts.log import parse_container_log
+from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.rules.diagnose import find_faults
 from requorum.statefulset.rules.work import Work
 from tests.unit.statefulset.builders import (
@@ -38,7 +39,7 @@ CAUSES = {
     "probe-kills-etcd": crashing(2, PROBED, code=143),
     "member-exits": crashing(2),
     "member-not-serving": leaderless(2),
-    "etcdctl-missing": absent(2, pod=pod(2), error='exec: "etcdctl": executable file not found in $PATH'),
+    "etcdctl-missing": absent(2, pod=pod(2), obstacle=Obstacle.NO_ETCDCTL),
 }
 
 
@@ -85,7 +86,9 @@ def test_intact_members_that_elect_no_leader_are_not_rebuilt():
 
 def test_a_refused_login_is_not_taken_for_an_outage():
     error = "etcdserver: authentication failed, invalid user ID or password"
-    diagnosis = diagnose(survey(*(absent(number, pod=pod(number), error=error) for number in range(3))))
+    diagnosis = diagnose(
+        survey(*(absent(number, pod=pod(number), error=error, obstacle=Obstacle.LOGIN) for number in range(3)))
+    )
     refusal(diagnosis, "auth-refused")
     assert diagnosis.verdict is Verdict.UNPROVEN
 

@@ -1,0 +1,68 @@
+"""Read the users that restored data will have, and the credentials with which Requorum will meet them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from requorum.backups.snapshot_file import FileImage, read_users
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.auth_store import AuthStore
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.expected_state import read_users_and_roles
+from requorum.etcd.storage.mvcc import Keyspace
+from requorum.etcd.storage.permissions import Gate
+from requorum.etcd.storage.requests import Auth, read_request, read_sender
+from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.versions import capabilities
+from requorum.facts.pki.ca import certificates_of
+from requorum.facts.state.login import ClientCertificate
+from requorum.inventory import EtcdAuth
+from requorum.statefulset.access.credentials import choose_credentials
+from requorum.statefulset.access.pod_files import read_certificates
+from requorum.statefulset.access.shell import PodShell, load_script
+from requorum.statefulset.facts.login import Login
+from requorum.statefulset.facts.objects import Workload
+
+
+def predict_users(base: Snapshot | None, entries: Iterable[Entry], version: str) -> AuthStore | None:
+    """Return the users after a replay, if authentication is known to be enabled then.
+
+    A user that an entry has changed has no password hash. Only the finished snapshot shows that.
+    """
+    gate = Gate(Keyspace(0, 0, {}), None, capabilities(version), read_users_and_roles(None))
+    try:
+        if base:
+            gate.auth = read_users(base)
+            with open(base.local_path, "rb") as file:
+                gate.dormant = read_users_and_roles(FileImage(file))
+        for entry in entries:
+            if not entry.type and isinstance(request := read_request(entry.data), Auth):
+                gate.apply(request, read_sender(entry.data))
+    except DataError:
+        return None
+    return gate.auth
+
+
+def read_login(shell: PodShell, workload: Workload, auth: EtcdAuth | None, *, with_password: bool) -> Login:
+    """Read the credentials in a pod that has the template's environment and mounts. Raises RemoteError."""
+    settings = workload.settings(shell.member)
+    credentials = choose_credentials(auth, settings, workload.pod_spec)
+    wants_own = with_password and not credentials.login
+    script = ["sh", "-c", load_script("login.sh"), "login", credentials.cert, credentials.key, "yes" * wants_own]
+    answers = {}
+    for line in shell.run("etcdctl.sh", *script, stdin=credentials.stdin):
+        name, _, value = line.partition(" ")
+        answers[name] = value
+    user, _, password = (credentials.login or answers.get("login", "").encode()).partition(b":")
+    login = Login(bool(answers["etcdctl"]), user.decode(), password)
+    path = answers["cert"]
+    if not path or not settings.client_url().startswith("https:"):
+        return login
+
+    mounted = read_certificates(shell, {"cert-file": path, "trusted-ca-file": settings.get("trusted-ca-file")})
+    chain = tuple(mounted.read.certificates_in("cert-file")) if "key" in answers else ()
+    if auth and credentials.pem:
+        path = auth.cert
+        chain = tuple(certificates_of(credentials.pem))
+    return replace(login, certificate=ClientCertificate(path, "", chain, b""), mounted=mounted)

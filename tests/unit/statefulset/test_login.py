@@ -1,0 +1,178 @@
+"""A member that cannot be asked is not down, and a rebuild needs a login that its data accepts."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from dataclasses import replace
+
+import bcrypt
+import pytest
+
+from requorum.etcd.storage.auth_store import AuthStore, User
+from requorum.inventory import EtcdAuth
+from requorum.remote import RemoteError
+from requorum.statefulset.access.credentials import choose_credentials
+from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
+from requorum.statefulset.data.login import read_login
+from requorum.statefulset.examination import describe_replica
+from requorum.statefulset.facts.login import Login
+from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
+from requorum.statefulset.rules.diagnose import diagnose_without_volumes
+from requorum.statefulset.rules.login import check_restored_login
+from requorum.statefulset.rules.work import Forecast
+from tests.unit.statefulset.builders import (
+    ARGUMENTS,
+    EMPTY,
+    absent,
+    crashing,
+    environment,
+    pod,
+    serving,
+    survey,
+    workload,
+)
+from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
+
+TIMEOUT = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
+BALANCER = "rpc error: code = DeadlineExceeded desc = latest balancer error: "
+CRUN = "executable file `sh` not found in $PATH: No such file or directory"
+DENIAL = "Error: etcdserver: permission denied"
+ERRORS = {
+    TIMEOUT: None,
+    f"{BALANCER}dial tcp 127.0.0.1:2379: connect: connection refused": None,
+    "Error: etcdserver: no leader": None,
+    'error: unable to upgrade connection: container not found ("etcd")': None,
+    DENIAL: Obstacle.LOGIN,
+    "Error: rpc error: code = Unknown desc = auth: user not found": Obstacle.LOGIN,
+    f"{BALANCER}connection closed": Obstacle.TLS,
+    f"{BALANCER}remote error: tls: unknown certificate authority": Obstacle.TLS,
+    "Error: open /tls/root.key: permission denied": Obstacle.TLS,
+    'error: exec: "sh": executable file not found in $PATH': Obstacle.NO_SHELL,
+    CRUN: Obstacle.NO_SHELL,
+    'error: exec: "etcdctl": executable file not found in $PATH': Obstacle.NO_ETCDCTL,
+    "etcdctl: 9: exec: etcdctl: not found": Obstacle.NO_ETCDCTL,
+    "Error from server: failed calling webhook: context deadline exceeded": Obstacle.EXEC,
+    "kubectl got no answer within 14 s": Obstacle.EXEC,
+}
+USERS = AuthStore(3, {"root": User(frozenset({"root"}), bcrypt.hashpw(b"right", bcrypt.gensalt(4)))}, {})
+TWO_EMPTY = {1: EMPTY, 2: EMPTY}
+
+
+def issue(directory, name):
+    """Return the section for a new, self-signed certificate."""
+    auth = EtcdAuth(cert=f"{directory}/{name}.crt", key=f"{directory}/{name}.key")
+    request = ["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+    subprocess.run([*request, "-subj", f"/CN={name}", "-out", auth.cert, "-keyout", auth.key], check=True)
+    return auth
+
+
+def with_tls(authority, **fields):
+    flags = ["--listen-client-urls=https://0.0.0.0:2379", "--client-cert-auth", f"--trusted-ca-file={authority}"]
+    return workload(args=[*ARGUMENTS, *flags], **fields)
+
+
+def etcdctl_of(shell, deployed, auth=None):
+    return Etcdctl(shell.kubectl, pod(0, deployed), deployed.settings("etcd-0"), auth)
+
+
+@pytest.mark.parametrize("errors", ERRORS)
+def test_only_etcds_own_failure_counts_as_not_serving(errors):
+    assert find_obstacle(errors) is ERRORS[errors]
+
+
+def test_a_timeout_at_a_guessed_url_shows_nothing():
+    assert find_obstacle(TIMEOUT, is_url_known=False) is Obstacle.UNKNOWN_URL
+
+
+@pytest.mark.parametrize("obstacle", Obstacle)
+def test_a_member_that_cannot_be_asked_is_not_down_and_causes_no_rebuild(obstacle):
+    unasked = absent(0, pod=pod(0), obstacle=obstacle)
+    cluster = survey(unasked, crashing(1), crashing(2))
+    diagnosis = diagnose(cluster, TWO_EMPTY)
+    assert not diagnosis.may_continue
+    assert "cannot ask" in diagnosis.problems[0].summary
+    assert not diagnose_without_volumes(cluster).down
+    assert describe_replica(unasked, None)["etcd state"] == f"cannot ask ({obstacle.value})"
+
+
+def test_it_is_not_restarted_beside_a_quorum():
+    cluster = survey(serving(0), serving(1), absent(2, pod=pod(2), obstacle=Obstacle.EXEC))
+    refusal(diagnose(cluster), "member-not-asked")
+
+
+@pytest.mark.parametrize(
+    ("login", "code"),
+    [
+        (Login(), "auth-enabled"),
+        (Login(user="root", password=b"wrong"), "auth-refused"),
+        (Login(has_etcdctl=False), "etcdctl-missing"),
+        (Login(user="root", password=b"right"), ""),
+    ],
+)
+def test_a_rebuild_needs_a_login_that_its_data_accepts(login, code):
+    cluster = survey(absent(0, pod=pod(0), error=TIMEOUT), crashing(1), crashing(2))
+    forecast = Forecast("the volumes", 400, 100, 1 << 20, users=USERS)
+    diagnosis = diagnose(cluster, TWO_EMPTY, predicted=forecast, credentials=login)
+    assert refusal(diagnosis, code) if code else work_of(diagnosis).rebuild
+
+
+@pytest.mark.parametrize(
+    ("presented", "trusted", "codes"),
+    [("root", "root", []), ("app", "app", ["auth-not-root"]), ("root", "app", ["auth-certificate-unusable"])],
+)
+def test_a_certificate_must_be_trusted_and_name_root(shell, fake_program, tmp_path, presented, trusted, codes):
+    fake_program("etcdctl", "")
+    issued = {name: issue(tmp_path, name) for name in ("root", "app")}
+    deployed = with_tls(issued[trusted].cert)
+    login = read_login(shell, deployed, issued[presented], with_password=True)
+    assert [problem.code for problem in check_restored_login(login, deployed.settings("etcd-0"), USERS)] == codes
+
+
+def test_the_pods_password_is_read_only_if_needed_and_is_not_recorded(shell, records, monkeypatch):
+    monkeypatch.setenv("ETCD_ROOT_PASSWORD", "tr0ub4dor: ")
+    assert read_login(shell, workload(), None, with_password=True).password == b"tr0ub4dor: "
+    assert not read_login(shell, workload(), None, with_password=False).password
+    assert "tr0ub4dor" not in repr(records)
+
+
+def test_a_key_of_the_control_node_is_in_no_named_file_argument_or_record(shell, fake_program, records, tmp_path):
+    auth = issue(tmp_path, "root")
+    fake_program("etcdctl", f'cat "$ETCDCTL_CERT" "$ETCDCTL_KEY" > {tmp_path}/read; readlink "$ETCDCTL_KEY"')
+    assert "(deleted)" in etcdctl_of(shell, with_tls(auth.cert), auth).run("member", "list")
+    secret = (tmp_path / "root.key").read_text().splitlines()[1]
+    assert (tmp_path / "read").read_text().count(secret) == 2
+    assert secret not in (tmp_path / "arguments").read_text() + repr(records)
+
+
+def test_a_path_in_a_mounted_secret_is_the_pods(tmp_path):
+    auth = issue(tmp_path, "root")
+    mounts = [{"name": "tls", "mountPath": str(tmp_path)}]
+    deployed = with_tls(auth.cert, volumeMounts=mounts, pod_spec={"volumes": [{"name": "tls", "secret": {}}]})
+    credentials = choose_credentials(auth, deployed.settings("etcd-0"), deployed.pod_spec)
+    assert (credentials.cert, credentials.pem) == (auth.cert, b"")
+
+
+def test_the_key_of_another_certificate_is_named(shell, tmp_path):
+    auth = replace(issue(tmp_path, "root"), key=issue(tmp_path, "app").key)
+    with pytest.raises(RemoteError, match="is not the key of"):
+        etcdctl_of(shell, with_tls(auth.cert), auth).status()
+
+
+@pytest.mark.parametrize(("answer", "obstacle"), [(TIMEOUT, None), (DENIAL, Obstacle.NO_ANSWER)])
+def test_a_login_that_times_out_is_an_outage_only_without_quorum(shell, fake_program, monkeypatch, answer, obstacle):
+    monkeypatch.setenv("ETCD_ROOT_PASSWORD", "right")
+    fake_program("etcdctl", f'if [ "$ETCDCTL_USER" ]; then echo {TIMEOUT}; else echo {answer}; fi >&2; exit 1')
+    variables = environment(ETCD_ROOT_PASSWORD="right", ETCD_LISTEN_CLIENT_URLS="http://0.0.0.0:2379")
+    etcdctl = etcdctl_of(shell, workload(env=variables))
+    with pytest.raises(EtcdctlError) as raised:
+        etcdctl.status()
+    assert etcdctl.review(raised.value) is obstacle
+
+
+def test_a_check_without_a_shell_takes_a_denied_read_for_quorum(shell, fake_program):
+    header = {"cluster_id": 1, "member_id": 2, "revision": 7, "raft_term": 2}
+    status = json.dumps([{"Status": {"header": header, "version": "3.5.16", "leader": 2}}])
+    fake_program("sh", f"echo '{CRUN}' >&2; exit 1")
+    fake_program("etcdctl", f"case $* in *status*) echo '{status}' ;; *) echo {DENIAL} >&2; exit 1 ;; esac")
+    assert etcdctl_of(shell, workload(env=environment(ETCD_ROOT_PASSWORD="right"))).revision() == 7
