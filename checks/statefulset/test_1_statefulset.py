@@ -26,7 +26,8 @@ def test_member_serves(host: PodHost, statefulset: StatefulSet) -> None:
 @step(11, "Check the data, the member list and the alarms", on=On.CONTROL_NODE, when=ALWAYS)
 def test_cluster_is_whole(statefulset: StatefulSet) -> None:
     """Emptied pods can bootstrap a second history under the same cluster ID."""
-    with postcondition("the members have the same data, each has a pod, and no alarm or recovery is pending"):
+    compared = "revision" if statefulset.survey.lacks_hashes else "data"
+    with postcondition(f"the members have the same {compared}, each has a pod, and no alarm or recovery is pending"):
         require(statefulset.faults())
 
 
