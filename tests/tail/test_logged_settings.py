@@ -22,8 +22,8 @@ def test_the_last_start_shows_the_settings(etcds, tmp_path_factory):
             (folder / "wal").rename(member.data / "member/wal")
             member.start([member], "--quota-backend-bytes=50000000")
             until("etcd serves again", member.serves)
+            values = read_logged(parse_last_start(log.read_text()))
 
-        values = read_logged(parse_last_start(log.read_text()))
         assert (values["name"], values["data-dir"], values["wal-dir"]) == (member.name, str(member.data), "")
         assert values["initial-advertise-peer-urls"] == member.peer
         assert values["listen-client-urls"] == f"http://127.0.0.1:{member.client_port}"

@@ -175,8 +175,7 @@ def check_live_size(replica: Replica, data: Volume) -> Iterator[Problem]:
         remedy = "Delete keys that you do not need, and rerun."
         if replica.claims:  # A new template replaces the pods, and any emptyDir with them.
             remedy += (
-                f" You can instead set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet. "
-                "If you set it in a ConfigMap, also give it under `statefulset.settings` in the inventory."
+                f" You can instead set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet."
             )
         yield Problem("quota-full", "", summary, remedy)
 
