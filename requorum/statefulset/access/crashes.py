@@ -72,10 +72,14 @@ class CrashWatch:
             return
         is_explained = bool(last.errors) or pod.last_exit.get("reason") == "OOMKilled"
         count = _FAILURES if is_explained else _SILENT_FAILURES
-        if [earlier.manner for earlier in exits[-count:]] != [last.manner] * count:
+        failures = pod.restarts + 1
+        # The kubelet's first restart is immediate, so one failure may have gone unseen.
+        if failures < count or len(exits) < count - 1:
+            return
+        if any(earlier.manner != last.manner for earlier in exits[-count:]):
             return
         name = pod.container["name"]
-        summary = f"The container {name} of {pod.name} has ended {count} times in a row with {last.outcome}."
+        summary = f"The container {name} of {pod.name} has ended {failures} times, most recently with {last.outcome}."
         advice = lines(
             "Correct that, and run the same command again. For the container's log and the pod's events, run:",
             self._kubectl.target.command("logs", pod.name, "-c", name),

@@ -87,6 +87,8 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
         forecast = replace(forecast, losses=(*forecast.losses, later_writes), needs=needs)
     first = survey.replicas[mounted[0]]
     needs_space = is_full(forecast.size, first.settings, had_alarm=NOSPACE in _newest_alarms(sources))
+    if fatal_alarm == NOSPACE and not request:  # A large write raises the alarm well below the quota.
+        needs_space = True
     compacts_snapshot = needs_space and may_be_killed_for(NOSPACE, survey.workload.container)
     restored_size = forecast.size
     if compacts_snapshot and sources and not request:

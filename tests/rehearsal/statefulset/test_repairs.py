@@ -63,6 +63,26 @@ def test_a_full_quota(deploy, tmp_path):
     user.pytest("checks")
 
 
+def test_a_full_quota_behind_a_liveness_probe(deploy, tmp_path):
+    def add_probe(manifest):
+        manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000")
+        probe = {"httpGet": {"path": "/health", "port": 2379}, "initialDelaySeconds": 10, "periodSeconds": 3}
+        manifest.spec["template"]["spec"]["containers"][0]["livenessProbe"] = probe
+
+    etcd = deploy(members=1, edit=add_probe)
+    user = User(etcd, tmp_path)
+    with closing(etcd.client(0)) as client, suppress(LabError):
+        for _ in range(200):
+            client.put(b"/big", os.urandom(100_000))
+    etcd.wait_down(0)
+    assert "[alarm-nospace]" in user.run("check", exit=1)
+    user.run("recover")
+    user.assert_recovered()
+    with closing(etcd.client(0)) as client:
+        for _ in range(10):
+            client.put(b"/big", os.urandom(100_000))
+
+
 def test_a_raised_quota_reaches_pods_that_no_rollout_replaces(deploy, tmp_path):
     def limit(manifest):
         manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000")

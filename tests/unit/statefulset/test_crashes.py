@@ -33,6 +33,7 @@ class FakeKubelet:
     def look(self):
         ending = {"exitCode": 1, "reason": "Error", "containerID": str(len(self.logs))}
         failed = pod(0, waiting="CrashLoopBackOff", last_exit=ending)
+        failed.manifest["status"]["containerStatuses"][0]["restartCount"] = len(self.logs) - 1
         if self.container != "etcd":
             [status] = failed.manifest["status"].pop("containerStatuses")
             failed.manifest["status"]["initContainerStatuses"] = [status | {"name": self.container}]
@@ -60,3 +61,11 @@ def test_the_wait_goes_on_while_the_next_start_may_succeed(logs):
     kubelet = FakeKubelet()
     for log in logs:
         assert "exit code 1" in kubelet.fail(log)
+
+
+def test_a_first_failure_that_was_too_brief_to_see_counts():
+    kubelet = FakeKubelet()
+    kubelet.logs.append(NOTE)
+    kubelet.fail(NOTE)
+    with pytest.raises(LastingError, match="3 times"):
+        kubelet.fail(NOTE)

@@ -64,6 +64,7 @@ def test_the_quota_is_repaired_while_the_members_are_stopped(cluster):
     assert work.stops_all
     assert work.compacts_snapshot
     assert not work.frees_space
+    assert work_of(diagnose(cluster, volumes_with("NOSPACE"))).compacts_snapshot
     refusal(diagnose(cluster, volumes_with("NOSPACE", live_size=2 << 30), predicted=FULL), "quota-full")
 
 
@@ -78,7 +79,6 @@ def test_an_unknown_quota_is_not_taken_for_the_default():
     hidden = workload(args=[*ARGUMENTS, "--quota-backend-bytes=$(QUOTA)"], livenessProbe=HEALTH)
     large = volumes_with("NOSPACE", live_size=3 << 30)
     assert work_of(diagnose(all_killed(of=hidden), large, predicted=FULL)).compacts_snapshot
-    assert work_of(diagnose(all_killed(of=hidden), volumes_with("NOSPACE"))).compacts_snapshot
 
 
 def test_corrupt_members_with_other_keys_need_a_survivor():
