@@ -98,6 +98,7 @@ def _parse_tls(prefix: str, description: str) -> dict[str, str]:
     fields = dict(re.findall(r"([a-z-]+) ?= ?([^,]*)", description))
     is_automatic = bool(re.search(r"/fixtures/(peer|client)/cert\.pem$", fields.get("cert", "")))
     settings = {f"{prefix}auto-tls": "true" if is_automatic else ""}
+    settings[f"{prefix}client-cert-auth"] = "true" if fields.get("client-cert-auth") == "true" else ""
     for name in _TLS_FIELDS:
         settings[f"{prefix}{name}-file"] = "" if is_automatic else fields.get(name, "").strip()
     return settings

@@ -15,7 +15,14 @@ from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.shell import load_script
-from requorum.statefulset.facts.launch import Inside, parse_inside, read_launch, read_logged, read_process
+from requorum.statefulset.facts.launch import (
+    Inside,
+    parse_inside,
+    read_launch,
+    read_logged,
+    read_manifest,
+    read_process,
+)
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import Pod, Workload
 from requorum.statefulset.facts.observations import Observation, specialize
@@ -58,6 +65,7 @@ class Observer:
             self._inside_template[workload.revision] = _read_inside(run, workload.container, workload.pod_fields(first))
         except RemoteError as error:
             self.obstacle = error.found
+        self._temporary.close()  # A quota may have room for only the readers.
 
     def observe_members(self, name: str, own_id: int, members: Sequence[Member | DbMember]) -> None:
         """Take a member's name and peer URLs from a member list. A new pod would not have the old one's address."""
@@ -72,7 +80,7 @@ class Observer:
     def observe_volume(self, name: str, volume: Volume) -> None:
         self.observe_members(name, volume.member_id, volume.members)
         listing = volume.listing
-        if listing and volume.member_id and not volume.damage and listing.wal_dir == f"{listing.member_dir}/wal":
+        if listing and volume.member_id and listing.wal_dir == f"{listing.member_dir}/wal":
             self._add_data(name, {"wal-dir": ""})
 
     def attach(self, workload: Workload, names: Iterable[str]) -> Workload:
@@ -86,7 +94,12 @@ class Observer:
                 launch = read_launch(workload.container, workload.pod_fields(name), inside)
                 observed.append(
                     Observation(
-                        Source.TEMPORARY_POD, name, launch.values, workload.revision, variables=launch.variables
+                        Source.TEMPORARY_POD,
+                        name,
+                        launch.values,
+                        workload.revision,
+                        variables=launch.variables,
+                        is_followed=launch.is_followed,
                     )
                 )
             if marker and name in marker.settings:
@@ -134,7 +147,9 @@ class Observer:
             address = re.compile(rf"(?<![\w.]){re.escape(pod.address)}(?![\w.])")
             values = {flag: address.sub(POD_IP, value) for flag, value in values.items()}
         if values or variables:
-            self._seen[source, pod.name] = Observation(source, pod.name, values, pod.revision, pod.uid, variables)
+            written = read_manifest(pod.container, {"metadata.name": pod.name}).values
+            own = frozenset(flag for flag, value in written.items() if value and value == values.get(flag))
+            self._seen[source, pod.name] = Observation(source, pod.name, values, pod.revision, pod.uid, variables, own)
 
     def _add_data(self, name: str, values: Mapping[str, str]) -> None:
         earlier = self._seen.get((Source.DATA, name), Observation(Source.DATA, name, {}))

@@ -44,7 +44,7 @@ class Surveyor:
         """Read the StatefulSet and ask its members, except for those in `skipped`."""
         pods = self.kubectl.pods()
         claims = self.kubectl.claims()
-        workload = self.kubectl.workload()
+        workload = replace(self.kubectl.workload(), has_login_certificate=bool(self.auth and self.auth.cert))
         marker = parse_marker(workload)
         possible = workload.pod_names(MAX_MEMBERS)
         self.observer.observe(workload, [pods[name] for name in possible if name in pods and name not in skipped])

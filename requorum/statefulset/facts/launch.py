@@ -21,6 +21,7 @@ from requorum.statefulset.facts.settings import (
     BITNAMI_VOLUME,
     BOOTSTRAP_FLAGS,
     DEFAULTS,
+    FORCE,
     LOCAL_PEER_URL,
     POD_IP,
     UNKNOWN,
@@ -29,6 +30,7 @@ from requorum.statefulset.facts.settings import (
 
 _KUBERNETES_REFERENCE = re.compile(r"\$\$|\$\(([\w.-]+)\)")
 _ANY_REFERENCE = re.compile(r"\$[({]?([A-Za-z_]\w*)")
+_FORCE_FLAG = re.compile(rf"^[^#\n]*--{FORCE}(?!=false|-)", re.MULTILINE)
 _ADDRESS = "\1"
 """Stands for the pod's address while a script is followed. A dollar sign would be expanded there."""
 _OF_OTHER_PROGRAMS = re.compile("ETCD_DISASTER_RECOVERY|ETCDCTL_(?!USER|PASSWORD).+")
@@ -53,6 +55,8 @@ class Launch:
     variables: frozenset[str] = frozenset()
     inputs: frozenset[str] = frozenset()
     """The paths of the files and the names of the variables that the values may depend on."""
+    is_followed: bool = False
+    """The command was followed all the way to etcd, with every file that it reads."""
 
 
 def describe_pod(metadata: Json, name: str, namespace: str) -> dict[str, str]:
@@ -96,7 +100,12 @@ def read_launch(container: Json, fields: Mapping[str, str], inside: Inside | Non
     for name, value in environment.items():
         if name in variables and _OF_OTHER_PROGRAMS.fullmatch(name):
             values[name.removeprefix("ETCD_").lower().replace("_", "-")] = _publish(value)
-    return Launch(values, variables, frozenset({*referenced, *files.absent, *files.used}))
+    return Launch(
+        values,
+        variables,
+        frozenset({*referenced, *files.absent, *files.used}),
+        is_followed=bool(starts) and not files.absent,
+    )
 
 
 def read_process(inside: Inside) -> Launch:
@@ -184,7 +193,9 @@ def _read_opaque(
         }
         has_file = any("/etcd/conf" in path for path in mounts) or any("ETCD_CFG_" in name for name in environment)
         is_whole = not has_file and not has_hidden_variables
-    flags = [] if container.get("command") else words
+    flags = list(words)
+    if any(map(_FORCE_FLAG.search, words)):
+        flags.append(f"--{FORCE}=true")
     return _read_start(_command(["etcd", *flags], environment, traced.UNKNOWN), files, is_whole=is_whole)
 
 
@@ -235,6 +246,8 @@ def _agree(branches: Sequence[Mapping[str, str]]) -> dict[str, str]:
         options = {branch.get(flag, UNKNOWN) for branch in branches}
         if flag in BOOTSTRAP_FLAGS and len(options) > 1:
             options.discard("")
+        if flag == FORCE and "true" in options:  # One forced start is enough to split the cluster.
+            options = {"true"}
         values[flag] = options.pop() if len(options) == 1 else UNKNOWN
     return values
 

@@ -192,6 +192,7 @@ class Workload(KubernetesObject):
     target: Target
     observed: tuple[Observation, ...] = field(default=(), repr=False)
     """What is known about the members' settings, beyond the manifest."""
+    has_login_certificate: bool = False
 
     @property
     def replicas(self) -> int:
@@ -262,8 +263,10 @@ class Workload(KubernetesObject):
             *self.observed,
         ]
         if pod is None:
-            return combine(observed, name, revision, pod_uid="", address="")
-        return combine(observed, name, revision, pod.uid, pod.address)
+            settings = combine(observed, name, revision, pod_uid="", address="")
+        else:
+            settings = combine(observed, name, revision, pod.uid, pod.address)
+        return replace(settings, prefers_tls=self.has_login_certificate or "ETCDCTL_CERT" in settings.variables)
 
     def pod_fields(self, name: str, pod: Pod | None = None) -> dict[str, str]:
         manifest = pod.manifest if pod else self.spec["template"]

@@ -6,14 +6,25 @@ What etcd has really used comes before what the template suggests, provided that
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from requorum.statefulset.facts.settings import BOOTSTRAP_FLAGS, DEFAULTS, POD_IP, POD_NAME, UNKNOWN, Settings, Source
+from requorum.statefulset.facts.settings import (
+    BOOTSTRAP_FLAGS,
+    DEFAULTS,
+    FORCE,
+    POD_IP,
+    POD_NAME,
+    UNKNOWN,
+    Settings,
+    Source,
+)
 
 _OF_A_START = (Source.LOG, Source.PROCESS, Source.MARKER)
 _OF_THE_TEMPLATE = (Source.TEMPORARY_POD, Source.CONTAINER, Source.TEMPLATE)
+_KNOWN = 3
 _IDENTITY = ("name", "initial-advertise-peer-urls")
 
 
@@ -26,13 +37,17 @@ class Observation:
     """That of the template from which the observed pod was made."""
     pod_uid: str = ""
     variables: frozenset[str] = frozenset()
+    from_manifest: frozenset[str] = frozenset()
+    """The settings that the observed pod's own manifest has set."""
+    is_followed: bool = False
+    """See `Launch.is_followed`."""
 
 
 def combine(observed: Iterable[Observation], member: str, revision: str, pod_uid: str, address: str) -> Settings:
     """Return the settings of a member's pod from some revision of the template. A future pod has no UID or address."""
     ordered = sorted(observed, key=lambda observation: list(Source).index(observation.source))
     current = [observation for observation in ordered if observation.revision == revision]
-    earlier = [observation for observation in ordered if observation.revision != revision]
+    earlier = [_select_lasting(observation) for observation in ordered if observation.revision != revision]
     starts = _with_other_members(current, member, _OF_A_START)
     template = _select(current, member, _OF_THE_TEMPLATE)
     ranked = [
@@ -58,11 +73,30 @@ def combine(observed: Iterable[Observation], member: str, revision: str, pod_uid
     return Settings(values, variables, sources)
 
 
+def find_pending_changes(observed: Sequence[Observation], member: str, settings: Settings) -> dict[str, str]:
+    """Return the directories and the identity that a changed ConfigMap or Secret would give a member's next pod."""
+    containers = _select(observed, member, [Source.CONTAINER])
+    changes = {}
+    for future in _select(observed, member, [Source.TEMPORARY_POD]):
+        for flag in ("data-dir", "wal-dir", *_IDENTITY):
+            value = future.values.get(flag, UNKNOWN)
+            if _certainty(flag, value) < _KNOWN or settings.sources.get(flag) is Source.INVENTORY:
+                continue
+            has_changed = any(container.values.get(flag, value) != value for container in containers)
+            if (future.is_followed or has_changed) and _parts(value) != _parts(settings.values[flag]):
+                changes[flag] = value
+    return changes
+
+
+def _parts(value: str) -> set[str]:
+    return {posixpath.normpath(part) for part in value.split(",")}
+
+
 def _certainty(flag: str, value: str) -> int:
     if flag in BOOTSTRAP_FLAGS and not value:  # A member with data may be started without these.
         return 0
     if "$" not in value.replace(POD_IP, "" if flag == "listen-client-urls" else UNKNOWN):
-        return 3
+        return _KNOWN
     return 1 if value == UNKNOWN else 2
 
 
@@ -70,11 +104,18 @@ def _select(observed: Iterable[Observation], member: str, sources: Sequence[Sour
     return [observation for observation in observed if observation.member == member and observation.source in sources]
 
 
+def _select_lasting(earlier: Observation) -> Observation:
+    """Return what a pod of an earlier template says about the present one, from which a flag may have been removed."""
+    outdated = earlier.from_manifest | {FORCE}
+    return replace(earlier, values={flag: value for flag, value in earlier.values.items() if flag not in outdated})
+
+
 def _select_changeable(template: Observation) -> Observation:
     """Return what an earlier start says little about. A ConfigMap can change these without a new revision."""
     values = {}
     for flag, value in template.values.items():
-        if flag == "force-new-cluster" or (value and flag in ("quota-backend-bytes", "initial-cluster")):
+        is_listener = template.is_followed and (flag == "listen-client-urls" or flag.endswith("-file"))
+        if flag == FORCE or is_listener or (value and flag in ("quota-backend-bytes", "initial-cluster")):
             values[flag] = value
     return Observation(template.source, template.member, values)
 

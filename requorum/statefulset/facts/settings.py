@@ -21,13 +21,22 @@ POD_NAME = "$HOSTNAME"
 POD_IP = "$POD_IP"
 BIN_DIR = "bin-dir"
 """Is kept among the settings, although etcd has no such flag."""
+FORCE = "force-new-cluster"
 LOCAL_PEER_URL = "http://localhost:2380"
 BOOTSTRAP_FLAGS = ("initial-cluster", "initial-advertise-peer-urls")
-_TLS_FLAGS = ("cert-file", "key-file", "client-cert-file", "client-key-file", "trusted-ca-file", "auto-tls")
+_TLS_FLAGS = (
+    "cert-file",
+    "key-file",
+    "client-cert-file",
+    "client-key-file",
+    "trusted-ca-file",
+    "auto-tls",
+    "client-cert-auth",
+)
 DEFAULTS = {
     "name": "default",
     "listen-client-urls": "http://localhost:2379",
-    **dict.fromkeys(("data-dir", "wal-dir", "quota-backend-bytes", "force-new-cluster", *BOOTSTRAP_FLAGS), ""),
+    **dict.fromkeys(("data-dir", "wal-dir", "quota-backend-bytes", FORCE, *BOOTSTRAP_FLAGS), ""),
     **{f"{prefix}{flag}": "" for prefix in ("", "peer-") for flag in _TLS_FLAGS},
 }
 """The settings that Requorum uses, as they are if nothing sets them."""
@@ -61,6 +70,8 @@ class Settings:
     variables: frozenset[str] = frozenset()
     """The names in the container's environment."""
     sources: Mapping[str, Source] = field(default_factory=dict, repr=False)
+    prefers_tls: bool = False
+    """The login is a certificate, which a plain listener cannot carry."""
 
     def get(self, flag: str, default: str = "") -> str:
         """Return a setting, or `default` if it is not set. It is empty if it is unknown."""
@@ -149,7 +160,7 @@ class Settings:
         def rank(listener: tuple[str, ...]) -> tuple[bool, bool]:
             scheme, address, _ = listener
             is_out_of_reach = address in _LOOPBACK if host else "$" in address
-            return is_out_of_reach, scheme != "https"  # Only TLS can carry a login by certificate.
+            return is_out_of_reach, self.prefers_tls and scheme != "https"
 
         scheme, address, port = min(self._listeners, key=rank, default=("http", "localhost", "2379"))
         if address in (*_ANY_ADDRESS, "localhost") or "$" in address:

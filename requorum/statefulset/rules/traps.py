@@ -13,6 +13,7 @@ from requorum.etcd.versions import capabilities
 from requorum.facts.machine.disk import Room
 from requorum.problems import Problem
 from requorum.statefulset.facts.objects import Workload
+from requorum.statefulset.facts.observations import find_pending_changes
 from requorum.statefulset.facts.survey import RESTORE_LIST, Replica, Survey
 from requorum.statefulset.rules.causes import claim_being_deleted
 
@@ -44,11 +45,28 @@ def check_settings(survey: Survey) -> Iterator[Problem]:
         if survey.settings_obstacle:
             summary += f" A temporary pod could not read the template's variables and files: {survey.settings_obstacle}"
         yield Problem("config-setting-missing", "", summary, remedy)
+    yield from _check_pending_changes(survey)
     all_settings = [replica.settings for replica in survey.replicas.values()]
     is_forced = len(all_settings) > 1 and all_settings[0].is_on("force-new-cluster")
     if is_forced and all(replica.claims for replica in survey.replicas.values()):  # Other pods are never started.
         summary = "The pod template sets `force-new-cluster`, so every pod would start as a cluster of its own."
-        yield Problem("config-sets-force", "", summary, "Remove that setting from the StatefulSet, and rerun.")
+        remedy = (
+            "Remove that setting from the StatefulSet, and rerun. If a script sets it only under a condition that does "
+            "not hold, give `force-new-cluster: false` under `statefulset.settings` in the inventory."
+        )
+        yield Problem("config-sets-force", "", summary, remedy)
+
+
+def _check_pending_changes(survey: Survey) -> Iterator[Problem]:
+    """A new pod would not find restored data that is put where the old pod had it."""
+    for name, replica in survey.replicas.items():
+        for flag, value in find_pending_changes(survey.workload.observed, name, replica.settings).items():
+            summary = (
+                f"etcd was started with `{flag}={replica.settings.get(flag)}`, "
+                f"but a ConfigMap or a Secret would give a new pod `{flag}={value}`."
+            )
+            remedy = "Undo that change, and rerun. If the new value is right, give it under `statefulset.settings`."
+            yield Problem("config-setting-missing", name, summary, remedy)
 
 
 def check_owner(workload: Workload) -> Iterator[Problem]:

@@ -13,7 +13,19 @@ from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.proxy import Response
 from requorum.statefulset.facts.marker import MARKER
 from requorum.statefulset.facts.settings import Source
-from tests.unit.statefulset.builders import PODS, TARGET, environment, marker, pod, volume, workload
+from requorum.statefulset.rules.traps import check_settings
+from tests.unit.statefulset.builders import (
+    ARGUMENTS,
+    PODS,
+    TARGET,
+    absent,
+    environment,
+    marker,
+    pod,
+    survey,
+    volume,
+    workload,
+)
 
 OPAQUE = workload(command=["/entrypoint"], args=[])
 
@@ -28,7 +40,7 @@ def logged(of, *arguments, now=None):
 
 
 def seen_from(shell, of):
-    observer = Observer(None, SimpleNamespace(client=lambda workload, beside: shell))
+    observer = Observer(None, SimpleNamespace(client=lambda workload, beside: shell, close=lambda: None))
     observer.observe_template(of)
     return observer.attach(of, PODS)
 
@@ -104,3 +116,44 @@ def test_variables_from_a_config_map_are_unknown_until_a_pod_shows_them(shell, m
     hidden = workload(envFrom=[{"configMapRef": {"name": "etcd"}}])
     assert not hidden.settings("etcd-1").is_known("quota-backend-bytes")
     assert seen_from(shell, hidden).settings("etcd-1").quota == 123456
+
+
+def test_a_config_map_that_moves_the_data_directory_is_refused(shell, monkeypatch):
+    monkeypatch.setenv("ETCD_DATA_DIR", "/data/new")
+    hidden = workload(args=ARGUMENTS[::2], envFrom=[{"configMapRef": {"name": "etcd"}}])
+
+    def check(started_with):
+        observed = logged(hidden, "--name=etcd-0", f"--data-dir={started_with}").observed
+        known = replace(hidden, observed=(*observed, *seen_from(shell, hidden).observed))
+        return [problem.summary for problem in check_settings(survey(absent(0, known), of=known))]
+
+    assert check("/data/new/") == []
+    assert "a new pod `data-dir=/data/new`" in check("/data/old")[0]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["sh", "-c", "if [ -e /data/member ]; then exec etcd --force-new-cluster; fi; exec etcd"],
+        ["sh", "-c", "exec /entrypoint --force-new-cluster"],
+        ["/entrypoint", "--force-new-cluster"],
+    ],
+)
+def test_any_forced_start_counts_whatever_the_log_says(command):
+    assert logged(workload(command=command, args=[])).settings("etcd-0").is_on("force-new-cluster")
+
+
+def test_a_flag_that_was_removed_from_the_template_is_forgotten():
+    flags = ["--force-new-cluster", "--wal-dir=/data/wal"]
+    changed = workload(command=[], args=[])
+    changed.manifest["status"]["updateRevision"] = "etcd-new"
+    settings = logged(workload(command=[], args=flags), *flags, now=changed).settings("etcd-0")
+    assert not settings.is_on("force-new-cluster")
+    assert settings.wal_dir == ""
+
+
+def test_only_a_login_by_certificate_prefers_the_tls_listener():
+    both = workload(args=["--listen-client-urls=http://0.0.0.0:2379,https://0.0.0.0:2378"])
+    assert both.settings("etcd-0").client_url() == "http://127.0.0.1:2379"
+    assert both.settings("etcd-0").is_known("client-cert-auth")
+    assert replace(both, has_login_certificate=True).settings("etcd-0").client_url() == "https://127.0.0.1:2378"
