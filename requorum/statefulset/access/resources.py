@@ -47,7 +47,7 @@ def _without_devices(amounts: Json) -> Json:
     return {name: amount for name, amount in amounts.items() if name in _SMALL}
 
 
-def _capped(amounts: Json, caps: Json) -> Json:
+def _capped(amounts: dict[str, str], caps: dict[str, str]) -> Json:
     return {name: min(amount, caps.get(name, amount), key=parse_quantity) for name, amount in amounts.items()}
 
 
