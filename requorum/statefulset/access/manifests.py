@@ -53,6 +53,8 @@ _INSTALL_TOOLS = (
 _WORK_MOUNT = {"name": CONTAINER, "mountPath": WORK_DIR}
 _NOBODY = 65534
 _MESH_SETTING = re.compile(r"([\w.-]+\.)?(istio|linkerd|kuma)\.io/(?!status$)")
+_DNS_LABEL = r"[a-z0-9]([a-z0-9-]*[a-z0-9])?"
+_NAMED_URL = re.compile(rf"https?://(?![\d.]+:)(?P<name>{_DNS_LABEL}(\.{_DNS_LABEL})*)\.?:")
 _NO_DISRUPTION = {"karpenter.sh/do-not-disrupt": "true", "karpenter.sh/do-not-evict": "true"}
 _SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 
@@ -78,6 +80,9 @@ def own_pod(
         spec["affinity"] = template.get("affinity", {})
     if purpose != "maintenance":
         spec["activeDeadlineSeconds"] = TEMPORARY_SECONDS
+    if name == member and (hostnames := _list_peer_names(workload, member)):
+        # An older etcdctl resolves the member's peer URLs during a restore, but this pod has no DNS record.
+        spec["hostAliases"] = [*spec.get("hostAliases", ()), {"ip": "127.0.0.1", "hostnames": hostnames}]
 
     volumes = _choose_volumes(workload, member, purpose)
     spec["volumes"] = [*volumes.values(), {"name": CONTAINER, "emptyDir": {}}]
@@ -92,6 +97,15 @@ def own_pod(
     pod = with_resources(pod, list_choices(workload.container, runs_etcd=purpose == "maintenance")[0])
     original = model.manifest if model and is_current(workload, model) else member_pod(workload, member)
     return with_identity_of(model, workload, with_values_of(original, pod))
+
+
+def _list_peer_names(workload: Workload, member: str) -> list[str]:
+    """Return the DNS names in a member's peer URLs, in the form that Kubernetes accepts as an alias."""
+    names = []
+    for url in workload.settings(member).peer_urls:
+        if match := _NAMED_URL.match(url.lower()):
+            names.append(match["name"])
+    return names
 
 
 def _own_metadata(workload: Workload, name: str, purpose: Purpose) -> Json:

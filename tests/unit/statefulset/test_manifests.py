@@ -105,3 +105,24 @@ def test_the_template_is_left_unchanged(chart):
     own_pod(chart, "etcd-1", "own", "reader")
     member_pod(chart, "etcd-1")
     assert chart.manifest == before
+
+
+@pytest.mark.parametrize(
+    ("urls", "names"),
+    [
+        ("http://$(POD).etcd:2380", ["etcd-1.etcd"]),
+        ("https://$(POD).Example.com.:2380,http://$(POD):2381", ["etcd-1.example.com", "etcd-1"]),
+        ("http://192.0.2.1:2380,http://[2001:db8::1]:2380,http://not_valid:2380", []),
+    ],
+)
+def test_the_pod_that_holds_a_name_resolves_the_members_peer_urls(urls, names):
+    """Without that, the `snapshot restore` of etcd 3.4.3 fails with `no such host`."""
+    existing = {"ip": "192.0.2.9", "hostnames": ["other"]}
+    chart = workload(
+        pod_spec={"hostAliases": [existing]},
+        args=["--data-dir=/data", f"--initial-advertise-peer-urls={urls}"],
+    )
+    added = [{"ip": "127.0.0.1", "hostnames": names}] if names else []
+    assert own_pod(chart, "etcd-1", "etcd-1", "maintenance")["spec"]["hostAliases"] == [existing, *added]
+    # A client has to reach the real member under that name.
+    assert own_pod(chart, "etcd-1", "etcd-1-client", "client")["spec"]["hostAliases"] == [existing]
