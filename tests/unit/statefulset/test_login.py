@@ -10,11 +10,13 @@ import bcrypt
 import pytest
 
 from requorum.etcd.storage.auth_store import AuthStore, User
-from requorum.inventory import EtcdAuth
+from requorum.etcd.storage.protobuf import encode, encode_field
+from requorum.etcd.storage.wal.log import Entry
+from requorum.inventory import EtcdAuth, InventoryError, load
 from requorum.remote import RemoteError
 from requorum.statefulset.access.credentials import choose_credentials
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
-from requorum.statefulset.data.login import read_login
+from requorum.statefulset.data.login import predict_users, read_login
 from requorum.statefulset.examination import describe_replica
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
@@ -176,3 +178,19 @@ def test_a_check_without_a_shell_takes_a_denied_read_for_quorum(shell, fake_prog
     fake_program("sh", f"echo '{CRUN}' >&2; exit 1")
     fake_program("etcdctl", f"case $* in *status*) echo '{status}' ;; *) echo {DENIAL} >&2; exit 1 ;; esac")
     assert etcdctl_of(shell, workload(env=environment(ETCD_ROOT_PASSWORD="right"))).revision() == 7
+
+
+def test_authentication_that_only_the_wal_enables_is_foreseen():
+    add_user = encode_field(1100, encode(b"root"))
+    grant_role = encode_field(1104, encode(b"root", b"root"))
+    enable = b"\xc2\x3e\x00"
+    entries = [Entry(index, 2, 0, data) for index, data in enumerate([add_user, grant_role, enable], 1)]
+    assert predict_users(None, entries[:2], "3.5.16") is None
+    assert predict_users(None, entries, "3.5.16").is_root("root")
+
+
+def test_a_relative_path_names_a_file_beside_the_inventory(tmp_path):
+    text = b"cluster: prod\nstatefulset: {context: a, namespace: b, name: c}\netcd: {auth: {cert: root.crt, key: root.key}}"
+    with pytest.raises(InventoryError, match="nothing at"):
+        load(tmp_path / "prod.yaml", text)
+    assert issue(tmp_path, "root") == load(tmp_path / "prod.yaml", text).etcd.auth
