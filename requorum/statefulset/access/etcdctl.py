@@ -63,9 +63,9 @@ class Etcdctl:
             return self._run_in(self.relay(), words, seconds, host)
         try:
             return self._run_in_member(words, seconds, host, has_shell=False)
-        except EtcdctlError as error:
-            if error.obstacle is Obstacle.LOGIN or (error.obstacle is Obstacle.TLS and self._credentials.pem):
-                error.obstacle = Obstacle.NO_SHELL
+        except EtcdctlError as refusal:
+            if refusal.obstacle is Obstacle.LOGIN or (refusal.obstacle is Obstacle.TLS and self._credentials.pem):
+                refusal.obstacle = Obstacle.NO_SHELL
             raise
 
     def review(self, failure: EtcdctlError) -> Obstacle | None:
