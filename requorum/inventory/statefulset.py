@@ -29,7 +29,7 @@ from requorum.inventory.value import Value
 from requorum.parsing.secrets import HARMLESS_SETTINGS
 
 TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
-_FIELDS = ("context", "service_account", "server", "namespace", "name", "tools_image", "settings", "observed")
+_FIELDS = ("context", "service_account", "server", "namespace", "name", "uid", "tools_image", "settings", "observed")
 _OF_OTHER_PROGRAMS = ("bin-dir", "disaster-recovery", "etcdctl-endpoints")
 _OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?")
 
@@ -60,6 +60,8 @@ class Target:
     observed: Observed | None = None
     service_account: bool = False
     """kubectl logs in as the pod in which it runs, and reads no kubeconfig."""
+    uid: str = ""
+    """The StatefulSet's UID. It identifies the cluster in a pod, where the context and the server do not apply."""
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
@@ -145,6 +147,7 @@ def _read_target(section: Value) -> Target:
         settings=settings,
         service_account=service_account,
         observed=observed,
+        uid=texts.get("uid", ""),
     )
 
 

@@ -51,7 +51,7 @@ def init_statefulset(reference: str, context: str | None, tools_image: str, clus
     except RemoteError as error:
         raise MemberListError(f"The StatefulSet {reference} cannot be read.", error.found, error.advice) from None
     findings = [*check_permissions(target, missing), *check_settings(survey), *check_owner(survey.workload)]
-    output.create(path, _render(replace(target, observed=_summarize(survey)), cluster))
+    output.create(path, _render(replace(target, uid=survey.workload.uid, observed=_summarize(survey)), cluster))
     check = invocation.subcommand(shlex.join(["check", "-i", str(path)]))
     written = labelled("written", f"{path}: cluster {cluster} is the StatefulSet {target}, in {target.place}.")
     warnings = [labelled("warning", str(problem)) for problem in findings]

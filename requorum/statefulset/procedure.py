@@ -109,7 +109,7 @@ class Recovery(Description[StatefulSetRun]):
     def _describe_rebuild(self) -> Iterator[Item]:
         pods = ", ".join(self.run.rebuild.pods)
         if alarm := self.run.work.fatal_alarm:
-            yield "Cause", describe_fatal_alarm(alarm)
+            yield "Cause", describe_fatal_alarm(self.run.survey, alarm)
         yield "Stop", "Every member. The StatefulSet is scaled to 0, and maintenance pods hold the members' names."
         if self.run.survey.workload.deletes_claims_when_scaled:
             until = "the fence is removed" if self.run.work.fenced else "the recovery ends"

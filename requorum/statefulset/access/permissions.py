@@ -11,7 +11,7 @@ from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.login_plugin import log_in
-from requorum.statefulset.access.service_account import require_service_account
+from requorum.statefulset.access.service_account import require_same_statefulset, require_service_account
 
 
 class Permission(NamedTuple):
@@ -55,6 +55,8 @@ def require_access(kubectl: Kubectl, needed: Collection[Permission]) -> list[Per
         [problem] = check_permissions(target, missing)
         expected = "the permissions that this command needs"
         raise RemoteError(str(target), expected=expected, found=problem.summary, advice=problem.remedy)
+    if target.service_account:
+        require_same_statefulset(target, kubectl.workload().uid)
     return missing
 
 

@@ -22,12 +22,14 @@ from requorum.statefulset.access.selinux import examine_denial
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.whole_claims import mount_whole_claims
 from requorum.statefulset.facts.objects import PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
+from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Replica
 from requorum.threads import map_concurrently
 
 START_SECONDS = 180
 """Enough to attach a volume to another node and to pull an image."""
-_HOPELESS = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError", "StartError")
+_RUNTIME_FAILURES = ("CreateContainerError", "RunContainerError", "StartError")
+_HOPELESS = ("CreateContainerConfigError", *_RUNTIME_FAILURES)
 _MISSING_PROGRAM = re.compile(r"executable file .*not found|exec: .*no such file")
 _Read = TypeVar("_Read")
 TOOLS_ADVICE = (
@@ -38,6 +40,10 @@ TOOLS_ADVICE = (
 
 class NotMountedError(RemoteError):
     """A pod has not started in time, although nothing is known to be wrong with its image."""
+
+
+class _NotStartedError(RemoteError):
+    """A node has not started a pod, which alone does not show that the volume is out of reach."""
 
 
 def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) -> PodShell:
@@ -52,7 +58,8 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) ->
             advice = "Correct that image in the StatefulSet, or `statefulset.tools_image` in the inventory. Then rerun."
             raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=advice)
         if pod.has_ended or pod.holdup.reason in _HOPELESS:
-            raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=_advise(kubectl.target, pod))
+            failure = _NotStartedError if _has_runtime_failed(pod) else RemoteError
+            raise failure(member, expected=expected, found=f"{pod.holdup}.", advice=_advise(kubectl.target, pod))
         return "" if pod.is_running else str(pod.holdup) or "Pending"
 
     if obstacle := wait_out(find_obstacle, START_SECONDS):
@@ -64,9 +71,13 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str) ->
         if beside and (beside.is_running or beside.holdup.reason == "CrashLoopBackOff"):
             # The volume is not lost, so this must not lead to the advice to give it up.
             found = lines(found, "The member's own pod has the volume. A storage driver may refuse a second mount.")
-            raise RemoteError(member, expected=expected, found=found, advice=advice)
+            raise _NotStartedError(member, expected=expected, found=found, advice=advice)
         raise NotMountedError(member, expected=expected, found=found, advice=advice)
     return open_shell(kubectl, workload, member, name)
+
+
+def _has_runtime_failed(pod: Pod) -> bool:
+    return pod.holdup.reason in _RUNTIME_FAILURES and not _MISSING_PROGRAM.search(pod.holdup.message)
 
 
 def _advise(target: Target, pod: Pod) -> str:
@@ -114,7 +125,14 @@ class TemporaryPods:
         """Return a pod that has a member's claims. Raises RemoteError."""
         if replica.name not in self._shells:
             self._announce("Temporary pods mount claims read-only, to inspect them. They are removed afterwards.")
-            self._shells[replica.name] = self._start(workload, replica.name, "reader", replica.pod or replica.holder)
+            beside = replica.pod or replica.holder
+            try:
+                self._shells[replica.name] = self._start(workload, replica.name, "reader", beside)
+            except _NotStartedError as error:
+                if replica.obstacle is not Obstacle.EXEC:
+                    raise
+                found = lines(error.found, "No command can be run in the member's pod either, so its node may hang.")
+                raise NotMountedError(replica.name, expected=error.expected, found=found, advice=error.advice) from None
         return self._shells[replica.name]
 
     def read(self, workload: Workload, replica: Replica, read: Callable[[PodShell], _Read]) -> _Read:

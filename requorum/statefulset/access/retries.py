@@ -15,7 +15,10 @@ FIRST_CONTACT_SECONDS = 5
 _FIRST_PAUSE = 0.1
 _LONGEST_PAUSE = 3.0
 
-_NODE_FAILURE = re.compile("dial tcp|dialing backend|while dialing|no route to host|i/o timeout|No agent available")
+_NODE_FAILURE = re.compile(
+    "dial tcp|dialing backend|while dialing|no route to host|i/o timeout|No agent available"
+    r"|:10250\b.*(TLS handshake timeout|\bEOF\b|connection reset|connection lost|deadline exceeded)"
+)
 _TURNED_AWAY = re.compile(
     "too ?many ?requests|service ?(temporarily )?unavailable|unable to handle the request|no healthy upstream"
     "|connection refused|was refused|TLS handshake timeout|apiserver is shutting down"

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from requorum.facts.machine.disk import FULL_DISK_ERRORS
 from requorum.facts.state.service_log import FATAL, parse_crash, parse_errors
+from requorum.parsing.urls import HIDDEN
 
 _ERROR = re.compile(rf"{FATAL}|^\S+ Error: |ERROR.{{0,8}} ==> ")
 _WARNING = re.compile(r'"level":"(warn|error)"| [WE] \| ')
@@ -20,6 +21,13 @@ _HAS_LEADER = re.compile("(elected|changed) leader")
 _ETCD_RECORD = re.compile(r'"level":"| [DINWEC] \| |\t(debug|info|warn|error)\t|^\S+ raft\d{4}/')
 _TRACE = re.compile(r"\S+ \++ ")
 """Matches a command that `set -x` has printed, which may have a password."""
+_AFTER_SECRET_WORD = re.compile(
+    r"((?:password|passwd|passphrase|(?<![a-z])(?:pass|pwd?|secret|token|credentials?))[\s:=]+)"
+    r"(?!(?:(?:environment )?variable |file )?(?:is )?(?:not set|not found|unset|missing|empty|required|must be)\b)[^\s:=].*",
+    re.IGNORECASE,
+)
+_USER_AND_PASSWORD = re.compile(r"(?<![\w/:.-])(root:|[A-Za-z][\w.-]*:(?!//|\d{1,5}\b))\S+")
+"""Does not match a URL, a time, or a host with its port."""
 
 
 @dataclass(frozen=True)
@@ -48,7 +56,7 @@ class ContainerLog:
 def parse_container_log(text: str) -> ContainerLog:
     """Parse the output of `kubectl logs --timestamps`."""
     records = text.splitlines()
-    errors = [record for record in records if _ERROR.search(record)]
+    errors = [_hide_passwords(record) for record in records if _ERROR.search(record)]
     script_output: tuple[str, ...] = ()
     if not errors:
         script_output = _find_script_output(records)
@@ -72,8 +80,17 @@ def _find_script_output(records: list[str]) -> tuple[str, ...]:
         if _ETCD_RECORD.search(record):
             output.clear()
         elif not _TRACE.match(record):
-            output.append(record)
+            output.append(_hide_passwords(record))
     return parse_errors("\n".join(["", *output]))
+
+
+def _hide_passwords(record: str) -> str:
+    """Unlike etcd, a script may print a password in a sentence, where the usual redaction does not see it."""
+    if _ETCD_RECORD.search(record):
+        return record
+    for pattern in (_AFTER_SECRET_WORD, _USER_AND_PASSWORD):
+        record = pattern.sub(rf"\g<1>{HIDDEN}", record)
+    return record
 
 
 def _find_alarms(records: list[str]) -> frozenset[str]:

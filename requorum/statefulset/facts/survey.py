@@ -129,7 +129,20 @@ class Survey:
     def is_quorum_unknown(self) -> bool:
         """No member is known to serve, but that may be only because of those that could not be asked."""
         unreachable = [replica for replica in self.failed if replica.node_error and replica.name not in self.fenced]
-        return not self.serving and (bool(self.unasked) or 2 * len(unreachable) > len(self.replicas) - len(self.fenced))
+        if self.serving:
+            return False
+        if not self.unasked:
+            return 2 * len(unreachable) > len(self.replicas) - len(self.fenced)
+        unknown = names_of([*self.unasked, *unreachable])
+        down = [replica for replica in self.failed if replica.name not in unknown and not self._may_have_left(replica)]
+        return len(unknown) > len(down)
+
+    def _may_have_left(self, replica: Replica) -> bool:
+        """Return whether a member may have been removed, so that the others need fewer votes."""
+        if replica.log.is_rejected or replica.name in self.fenced:
+            return True
+        is_being_replaced = any(replacement.pod == replica.name for replacement in self.replacements)
+        return is_being_replaced or replica.name not in self.workload.pods_in_range
 
     @property
     def lacks_hashes(self) -> bool:

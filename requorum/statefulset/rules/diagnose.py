@@ -10,9 +10,9 @@ from requorum.decisions import UNDECIDED, Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.loss import Loss
-from requorum.diagnosis.wording import Routine, command, lines
+from requorum.diagnosis.wording import Routine, command, lines, rerun_with
 from requorum.etcd.storage.membership import quorum_of
-from requorum.problems import Problem
+from requorum.problems import Evidence, Problem
 from requorum.procedures.outlook import Outlook, add_decisions
 from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
 from requorum.statefulset.facts.obstacles import Obstacle
@@ -92,11 +92,35 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
 
 
 def _require_asked(survey: Survey, decisions: Decisions, inspector: Inspector) -> None:
-    """Raise RefusalError if a member could not be asked. An expired certificate is named as the cause."""
+    """Raise RefusalError if a member could not be asked. An expired certificate is named as the cause.
+
+    A member that is declared lost need not answer if its node runs neither a command nor a new pod.
+    """
     if rejecting := [replica for replica in survey.unasked if replica.obstacle is Obstacle.TLS]:
         examine_members(survey, rejecting, decisions, inspector)
+    without_exec = names_of(replica for replica in survey.unasked if replica.obstacle is Obstacle.EXEC)
+    lost: tuple[str, ...] = ()
+    if declared := [survey.replicas[name] for name in without_exec if name in decisions.lost]:
+        lost = examine_members(survey, declared, decisions, inspector).lost
+
+    problems = []
+    for problem in check_asked(survey):
+        if problem.host in lost:
+            continue
+        may_be_lost = problem.host in without_exec and len(without_exec) < len(survey.replicas)
+        problems.append(_advise_on_lost(problem, decisions) if may_be_lost else problem)
     may_pass = all(replica.obstacle and replica.obstacle.may_pass for replica in survey.unasked)
-    refuse_if(check_asked(survey), may_pass=may_pass)
+    refuse_if(problems, may_pass=may_pass)
+
+
+def _advise_on_lost(problem: Problem, decisions: Decisions) -> Problem:
+    if problem.host in decisions.lost:
+        return replace(
+            problem, summary=lines(problem.summary, "`--lost` does not apply, because its volume can be read.")
+        )
+    decision = Decisions(lost=(problem.host,))
+    advice = f"Only if its node starts no pods either, and cannot be brought back, {rerun_with(decision)}."
+    return replace(problem, evidence=Evidence.UNREACHABLE_HOST).offering(decision, advice)
 
 
 def _is_half_installed(survey: Survey, rebuild: Rebuild) -> bool:
@@ -162,6 +186,11 @@ def _describe_state(survey: Survey) -> Diagnosis:
         names = ", ".join(replica.name for replica in survey.failed if replica.obstacle or replica.node_error)
         meaning = "It is unknown whether the cluster has quorum."
         return Diagnosis(Verdict.UNPROVEN, (f"Requorum cannot ask {names}.",), meaning=meaning)
+    if survey.unasked and not serving:
+        names = ", ".join(names_of(survey.unasked))
+        return Diagnosis(
+            Verdict.UNPROVEN, (f"Too few members serve for a quorum, even with {names}, which Requorum cannot ask.",)
+        )
     if len(survey.histories) != 1:
         return Diagnosis(Verdict.UNPROVEN, () if serving else ("No member serves a linearizable read.",))
     proof: list[str] = [Routine(f"These members serve linearizable reads of the same data: {', '.join(serving)}.")]

@@ -94,7 +94,7 @@ def plan_outage(survey: Survey, decisions: Decisions, inspector: Inspector, requ
     if compacts_snapshot and sources and not request:
         newest = _newest_volume(sources)
         if fatal_alarm:
-            refuse_if(check_live_size(first, newest))
+            refuse_if(check_live_size(first, newest, can_delete_keys=False))
         if not newest.damage:
             restored_size = newest.live_size
     refuse_if([*check_accepted(forecast, decisions), *_check_restorable(survey, volumes, forecast, restored_size)])

@@ -14,8 +14,9 @@ from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.statefulset.facts.settings import Json
 from requorum.statefulset.facts.survey import Replica, Survey
 
-_STOP_CODES = (0, 137, 143)
-"""As the first process of its container, etcd exits with 0 after SIGTERM."""
+_SIGNAL_CODES = (137, 143)
+_REPAIR_SECONDS = 900
+"""A probe that tolerates failures for this long leaves time to end an alarm while the members run."""
 _ASKS_ETCD = re.compile("health|readyz|etcdctl")
 
 
@@ -31,7 +32,11 @@ def is_killed_by_probe(replica: Replica) -> bool:
         return False
     if pod.last_exit.get("reason") == "OOMKilled":
         return False
-    return pod.last_exit.get("exitCode") in _STOP_CODES or replica.log.was_signalled
+    code = pod.last_exit.get("exitCode")
+    if code in _SIGNAL_CODES or replica.log.was_signalled:
+        return True
+    # As the first process of its container, etcd exits with 0 after SIGTERM. So may a start script that gives up.
+    return code == 0 and replica.log.lacked_leader
 
 
 def may_be_killed_for(alarm: str, container: Json) -> bool:
@@ -39,7 +44,7 @@ def may_be_killed_for(alarm: str, container: Json) -> bool:
 
 
 def find_fatal_alarm(survey: Survey, stored: Collection[str] = ()) -> str:
-    """Return the alarm for which the template's probes keep stopping the members; empty if there is none.
+    """Return the alarm for which the template's probes stop the members, or soon would; empty if there is none.
 
     `stored` has the alarms in the volumes, which count only while no member serves.
     """
@@ -54,9 +59,10 @@ def _is_fatal(survey: Survey, alarm: str) -> bool:
     for kind, probe in list_killing_probes(survey.workload.container).items():
         if not _may_fail_for(alarm, probe):
             continue
-        if "httpGet" in probe and (kind == "liveness" or not survey.serving):
+        is_patient = probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3) >= _REPAIR_SECONDS
+        if "httpGet" in probe and not is_patient and (kind == "liveness" or not survey.serving):
             return True
-        # What a script tests is unknown, so only its effect counts.
+        # With a patient probe, or with a script whose test is unknown, only the effect counts.
         if any(is_killed_by_probe(replica) and not _is_ready(replica) for replica in survey.replicas.values()):
             return True
     return False
@@ -115,10 +121,11 @@ def is_waiting_needlessly(survey: Survey, replica: Replica) -> bool:
     return was_killed_without_leader(replica)
 
 
-def describe_fatal_alarm(alarm: str) -> str:
+def describe_fatal_alarm(survey: Survey, alarm: str) -> str:
+    effect = "keeps stopping" if any(map(is_killed_by_probe, survey.replicas.values())) else "would stop"
     cause = "The quota is full. " if alarm == NOSPACE else ""
     return (
-        f"{cause}The {alarm} alarm makes a probe fail, so the kubelet keeps stopping etcd. "
+        f"{cause}The {alarm} alarm makes a probe fail, so the kubelet {effect} etcd. "
         "The alarm is therefore cleared while the members are stopped."
     )
 

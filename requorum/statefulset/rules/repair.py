@@ -166,23 +166,25 @@ def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_si
     return replace(work, removals=tuple(member.id for member in removals))
 
 
-def check_live_size(replica: Replica, data: Volume) -> Iterator[Problem]:
+def check_live_size(replica: Replica, data: Volume, *, can_delete_keys: bool) -> Iterator[Problem]:
     """Yield a problem if the current keys alone are known to fill the quota."""
     if is_full(data.live_size, replica.settings):
         summary = (
             f"The current keys need about {size(data.live_size)}, and the quota is {size(replica.settings.quota)}."
         )
+        higher_quota = f"`quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet"
         remedy = "Delete keys that you do not need, and rerun."
         if replica.claims:  # A new template replaces the pods, and any emptyDir with them.
-            remedy += (
-                f" You can instead set `quota-backend-bytes` to {suggest_quota(data.live_size)} in the StatefulSet."
-            )
+            if can_delete_keys:
+                remedy += f" You can instead set {higher_quota}."
+            else:
+                remedy = f"Set {higher_quota}, and rerun."
         yield Problem("quota-full", "", summary, remedy)
 
 
 def check_quota(kept: Sequence[Replica], data: Volume, inspector: Inspector) -> Iterator[Problem]:
     """Yield what keeps a compaction and a defragmentation from ending the NOSPACE alarm."""
-    yield from check_live_size(kept[0], data)
+    yield from check_live_size(kept[0], data, can_delete_keys=any(replica.is_serving for replica in kept))
     rooms = inspector.rooms(kept)
     for replica in kept:
         if replica.name in rooms:

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from lab.statefulset.namespace import RULES
-from requorum.statefulset.access.permissions import TO_RECOVER
+from requorum.statefulset.access.permissions import TO_READ_DATA, TO_RECOVER
 from tests.unit.facts.deployment.test_discovery import error_on
 from tests.unit.facts.fake_systemd_host import FakeSystemdHost
 
@@ -18,14 +18,26 @@ GUIDE = "docs/guides/statefulset.md"
 PAGE = (Path(__file__).parents[3] / GUIDE).read_text(encoding="utf-8")
 
 
-def test_the_role_allows_a_recovery_and_is_the_rehearsed_one() -> None:
-    [role] = re.findall(r"```yaml\n(apiVersion: rbac.*?)```", PAGE, re.DOTALL)
-    rules = yaml.safe_load(role)["rules"]
-    granted = set()
-    for rule in rules:
+def read_rules(page: str) -> list[dict[str, list[str]]]:
+    [role] = re.findall(r"```yaml\n(apiVersion: rbac.*?)```", page, re.DOTALL)
+    return list(yaml.safe_load(role)["rules"])
+
+
+def list_granted(page: str) -> set[tuple[str, str, str]]:
+    granted: set[tuple[str, str, str]] = set()
+    for rule in read_rules(page):
         granted.update(product(rule["apiGroups"], rule["resources"], rule["verbs"]))
-    assert granted >= set(TO_RECOVER)
-    assert rules == list(RULES)
+    return granted
+
+
+def test_the_role_allows_a_recovery_and_is_the_rehearsed_one() -> None:
+    assert list_granted(PAGE) >= set(TO_RECOVER)
+    assert read_rules(PAGE) == list(RULES)
+
+
+def test_the_role_of_the_cronjob_allows_a_backup_but_no_recovery() -> None:
+    page = (Path(__file__).parents[3] / "docs/guides/cronjob.md").read_text(encoding="utf-8")
+    assert list_granted(page) & set(TO_RECOVER) == set(TO_READ_DATA)
 
 
 def test_a_host_with_such_pods_points_to_the_guide(tmp_path_factory: pytest.TempPathFactory) -> None:

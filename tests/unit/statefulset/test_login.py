@@ -94,7 +94,8 @@ def test_a_member_that_cannot_be_asked_is_not_down_and_causes_no_rebuild(obstacl
     diagnosis = diagnose(cluster, TWO_EMPTY)
     assert not diagnosis.may_continue
     assert "cannot ask" in diagnosis.problems[0].summary
-    assert not diagnose_without_volumes(cluster).down
+    assert diagnose_without_volumes(cluster).down  # The other two are a majority.
+    assert not diagnose_without_volumes(survey(unasked, absent(1, pod=pod(1), obstacle=obstacle), crashing(2))).down
     assert describe_replica(unasked, None)["etcd state"] == f"cannot ask ({obstacle.value})"
 
 

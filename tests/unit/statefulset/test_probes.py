@@ -11,6 +11,7 @@ from requorum.salvage.rescue.bolt_writer import write_database
 from requorum.statefulset.data.compaction import write_compacted
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.rules.diagnose import find_faults
+from requorum.statefulset.rules.probes import describe_fatal_alarm
 from requorum.statefulset.rules.work import Forecast, Work
 from tests.unit.statefulset.builders import ARGUMENTS, PODS, crashing, leaderless, serving, survey, volume, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
@@ -65,11 +66,19 @@ def test_the_quota_is_repaired_while_the_members_are_stopped(cluster):
     assert work.compacts_snapshot
     assert not work.frees_space
     assert work_of(diagnose(cluster, volumes_with("NOSPACE"))).compacts_snapshot
-    refusal(diagnose(cluster, volumes_with("NOSPACE", live_size=2 << 30), predicted=FULL), "quota-full")
+    problem = refusal(diagnose(cluster, volumes_with("NOSPACE", live_size=2 << 30), predicted=FULL), "quota-full")
+    assert problem.remedy.startswith("Set `quota-backend-bytes`")
 
 
 @pytest.mark.parametrize(
-    "probe", [SCRIPT, {"httpGet": {"path": "/livez"}}, {"httpGet": {"path": "/health?exclude=NOSPACE"}}]
+    "probe",
+    [
+        SCRIPT,
+        {"httpGet": {"path": "/livez"}},
+        {"httpGet": {"path": "/health?exclude=NOSPACE"}},
+        HEALTH | {"failureThreshold": 100_000},
+        HEALTH | {"periodSeconds": 600},
+    ],
 )
 def test_members_that_survive_the_alarm_keep_running(probe):
     assert work_of(diagnose(serving_full(workload(livenessProbe=probe)))) == Work(frees_space=True, kept=PODS)
@@ -115,3 +124,16 @@ def test_a_compacted_snapshot_keeps_its_revision_and_only_the_current_keys(tmp_p
     assert compacted.size < 100_000
     with open_store(compacted) as store:
         assert list(store.contents()[b"key"]) == [records[1]]
+
+
+def test_a_script_that_exits_with_0_is_quoted():
+    log = parse_container_log("2026-12-01T10:00:00Z Exiting: no member id\n")
+    exited = crashing(2, PROBED, code=0, reason="Completed", log=log)
+    [problem] = find_faults(survey(serving(0, PROBED), serving(1, PROBED), exited, of=PROBED))
+    assert problem.code == "member-exits"
+    assert "no member id" in problem.summary
+
+
+def test_only_restarts_that_have_happened_are_reported():
+    assert "would stop" in describe_fatal_alarm(serving_full(PROBED), "NOSPACE")
+    assert "keeps stopping" in describe_fatal_alarm(all_killed(), "NOSPACE")

@@ -9,11 +9,12 @@ import pytest
 from requorum.inventory import InventoryError
 from requorum.remote import RemoteError
 from requorum.request import Request
+from requorum.statefulset import init
 from requorum.statefulset.access import service_account
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_CHECK, require_access
 from requorum.statefulset.cluster import StatefulSetCluster
-from tests.unit.statefulset.builders import PLAIN, TARGET
+from tests.unit.statefulset.builders import PLAIN, TARGET, serving, survey, workload
 from tests.unit.statefulset.fake_api import FakeApi
 from tests.unit.statefulset.test_inventory import MINIMAL, read
 
@@ -52,3 +53,26 @@ def test_an_inventory_for_a_pod_is_refused_elsewhere():
 def test_a_context_beside_the_service_account_is_rejected():
     with pytest.raises(InventoryError, match="service_account"):
         read(MINIMAL + "  service_account: true\n")
+
+
+def access_from_pod(inventory, statefulset):
+    target = service_account.prefer_service_account(read(inventory).target)
+    return require_access(Kubectl(target, proxy=FakeApi(statefulset)), TO_CHECK)
+
+
+@pytest.mark.parametrize("context", ["prod", None])
+def test_the_inventory_from_init_works_only_in_pods_of_its_cluster(context, tmp_path, monkeypatch):
+    monkeypatch.setattr(init, "read_server", lambda kubectl: "https://prod.invalid")
+    monkeypatch.setattr(init, "require_access", lambda kubectl, needed: [])
+    monkeypatch.setattr(init, "_survey", lambda kubectl, may_create_pods: survey(*map(serving, range(3))))
+    init.init_statefulset("shop/etcd", context, "", "prod", tmp_path / "prod.yaml")
+    inventory = (tmp_path / "prod.yaml").read_text()
+    assert access_from_pod(inventory, PLAIN) == []
+    with pytest.raises(RemoteError, match="another UID"):
+        access_from_pod(inventory, workload(metadata={"uid": "staging"}))
+
+
+def test_a_context_is_not_ignored_without_a_uid():
+    with pytest.raises(RemoteError, match="no `uid`") as raised:
+        access_from_pod(MINIMAL, PLAIN)
+    assert "--context=prod" in raised.value.advice
