@@ -12,7 +12,6 @@ from typing import ClassVar
 
 import yaml
 
-from requorum.etcd.config.resolve import is_setting
 from requorum.inventory import Inventory
 from requorum.inventory.hints import likely_meant
 from requorum.inventory.login import read_auth
@@ -27,6 +26,7 @@ from requorum.inventory.schema import (
 )
 from requorum.inventory.value import Value
 from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.parsing.setting_names import is_setting
 
 TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
 _FIELDS = ("context", "service_account", "server", "namespace", "name", "uid", "tools_image", "settings", "observed")

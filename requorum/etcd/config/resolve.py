@@ -13,15 +13,9 @@ from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, ConfigError, N
 from requorum.etcd.config.systemd import Account, Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.etcd.versions import capabilities
-from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.parsing.setting_names import is_setting
 
 _FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
-_OTHER_SETTINGS = re.compile(
-    r"(peer-)?(client-)?(cert|key|crl)-file|(initial-cluster|auth)-token(-ttl)?|listen-client-http-urls|cors|max-learners"
-    r"|(discovery|experimental|proxy|backend|grpc-keepalive)(-[a-z0-9-]+)?|tls-m(in|ax)-version|feature-gates"
-    r"|(peer|client)-cert-allowed-(cn|hostname)|enable-grpc-gateway|host-whitelist|v2-deprecation|unsafe-no-fsync"
-)
-"""Settings whose values are not on the allow-list. A variable of any other setting is passed over, and never edited."""
 _MEMBER_SETTINGS = ("data-dir", "config-file", "initial-cluster", *URL_SETTINGS)
 """Only a member has these. A client's container has variables such as `ETCD_ENDPOINTS`."""
 _LAUNCHERS = (
@@ -99,11 +93,6 @@ def follow(commands: Iterable[Command], files: Files, version: str, owner: str, 
         path = _config_path(command, reference.text, files)
         settings = yaml_file.read_settings(path, files.load(path, reference.text) or "")
     return Start(files, command, flags, variables, path, settings)
-
-
-def is_setting(name: str) -> bool:
-    """Return whether etcd has such a setting. Operators also name their own variables `ETCD_*`, such as `ETCD_OPTS`."""
-    return name in HARMLESS_SETTINGS or bool(_OTHER_SETTINGS.fullmatch(name))
 
 
 def _config_path(command: Command, reference: Traced, files: Files) -> str:
