@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Literal
 
 from requorum import progress
 from requorum.changes.base import ChangeFailedError
+from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal import sandbox_log
 from requorum.facts.state.api import Member, MemberList
 from requorum.remote import temp_directory
@@ -15,8 +17,9 @@ from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.pods import START_SECONDS
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.transfer import upload
-from requorum.statefulset.changes.base import ClusterChange
+from requorum.statefulset.changes.base import ClusterChange, Transfer
 from requorum.statefulset.data.copies import Directories
+from requorum.statefulset.data.learner_files import is_misadvertised, write_learner_files
 from requorum.statefulset.facts.survey import Replica
 
 _UNUSED_URL = "http://127.0.0.1:23790"
@@ -99,11 +102,12 @@ class AddLearner(LeaderChange):
 
 
 @dataclass(frozen=True)
-class WriteFirstWal(LeaderChange):
+class WriteFirstWal(LeaderChange, Transfer):
     """Prepare a WAL with the learner's ID. etcd then ignores its bootstrap settings, so the template needs no edit.
 
     etcd writes that WAL if its peers accept a connection from the maintenance pod. A NetworkPolicy or the names in the
-    peer certificate can prevent that, and Requorum then writes the same three records.
+    peer certificate can prevent that, and Requorum then writes the same three records. If a voter advertises other
+    peer URLs than the member list has, the learner also gets the leader's snapshot, so that it knows the right ones.
     """
 
     directories: Directories
@@ -118,17 +122,33 @@ class WriteFirstWal(LeaderChange):
         directories = self.directories
         shell.run("files.sh", "clear", *directories.arguments)
         has_dns_record = shell.pod != self.host  # etcd resolves its own URL, which only a parked pod keeps in DNS.
-        if has_dns_record and shell.run(
-            "first_wal.sh", directories.new_data, directories.new_wal, *self._flags(cluster, learner)
-        ):
-            return
+        needs_member_list = any(is_misadvertised(self.workload, name, cluster) for name in self.voters)
+        if has_dns_record and not needs_member_list:
+            flags = self._flags(cluster, learner)
+            if shell.run("first_wal.sh", directories.new_data, directories.new_wal, *flags):
+                return
         segment = f"{directories.new_wal}/{sandbox_log.SEGMENT}"
         with temp_directory() as work:
-            with (work / "wal").open("wb") as file:
-                sandbox_log.write_empty_log(file, learner.id, cluster.cluster_id)
+            # A snapshot would leave the new member without the keys of the v2 API.
+            if needs_member_list and not self.workload.settings(self.host).is_on("enable-v2"):
+                for path in self._copy_leader(session, cluster, work):
+                    upload(shell, path, f"{directories.new_data}/member/snap/{path.name}", "Upload the snapshot")
+            else:
+                with (work / "wal").open("wb") as file:
+                    sandbox_log.write_empty_log(file, learner.id, cluster.cluster_id)
             upload(shell, work / "wal", segment, "Upload the first WAL")
         # etcd preallocates 64 MB, and a shorter segment looks truncated.
         shell.run('dd if=/dev/null of="$1" bs=1000000 seek=64 && mkdir -p "$2/member"', segment, directories.new_data)
+
+    def _copy_leader(self, session: Session, cluster: MemberList, work: Path) -> list[Path]:
+        leader = self._leader(session)
+        session.fetch_snapshot(self.workload, leader.pod.name, work)
+        if set(leader.members().members) != set(cluster.members):
+            raise ChangeFailedError("Something else has changed the member list.")
+        try:
+            return write_learner_files(work / "snapshot/db", work / "wal", cluster, self._own_entry(cluster).id)
+        except DataError as error:
+            raise ChangeFailedError(f"The snapshot of {leader.pod.name} cannot be used: {error}.") from None
 
     def _flags(self, cluster: MemberList, learner: Member) -> list[str]:
         settings = self.workload.settings(self.host)

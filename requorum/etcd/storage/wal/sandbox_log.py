@@ -104,6 +104,16 @@ def write_empty_log(file: BinaryIO, member_id: int, cluster_id: int) -> None:
     _Writer(file).begin(member_id, cluster_id)
 
 
+def write_log_at_snapshot(
+    file: BinaryIO, member_id: int, cluster_id: int, index: int, term: int, membership: bytes
+) -> None:
+    """Write the WAL of such a member after it has received a snapshot. `membership` is Raft's encoded ConfState."""
+    writer = _Writer(file)
+    writer.begin(member_id, cluster_id)
+    writer.add_record(SNAPSHOT, encode(index, term, membership))
+    file.write(state_record(term, 0, index, writer.crc))
+
+
 @dataclass
 class _Writer:
     file: BinaryIO
