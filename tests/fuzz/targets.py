@@ -35,6 +35,7 @@ from requorum.etcd.storage.wal.remains import read_remains
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection import output
 from requorum.salvage.inspection.comparison import compare
+from requorum.salvage.inspection.histories import Histories
 from requorum.salvage.inspection.member import inspect_input
 from requorum.salvage.inspection.prediction import predict_rescue
 from requorum.salvage.rescue.plan import plan_rescue
@@ -168,7 +169,7 @@ def inspect_member(data: bytes) -> bool:
     """Do what `inspect` does once it has found its files. Damage must be reported, and never raised."""
     with _written(data) as sources, ExitStack() as files:
         found = [inspect_input(source, files, with_usage=True) for source in sources]
-        comparison = compare(found)
+        comparison = compare(Histories(found))
         output.advise(found, comparison, [])
         assert "\x1b" not in output.describe(found, comparison, [])
         json.dumps([output.conclude(found), *map(output.as_json, found)], allow_nan=False)

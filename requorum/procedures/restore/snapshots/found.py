@@ -126,9 +126,17 @@ def find_rival(best: FoundSnapshot, found: Sequence[FoundSnapshot]) -> FoundSnap
 
 def offer_both(best: FoundSnapshot, rival: FoundSnapshot, command_for: Callable[[FoundSnapshot], str]) -> str:
     """Return the choice between two snapshots whose revisions cannot be compared."""
+    warning = ""
+    if (rival.revision or 0) < (best.revision or 0):
+        warning = (
+            f"{rival.source} has a lower revision than {best.source}. Use it only if it was taken after a restore, "
+            "and not of a cluster that had lost its data."
+        )
     return lines(
         f"{best.source} is not known to continue {rival.source}. If the cluster was restored between the two, "
-        "the higher revision may be the abandoned one. Choose the snapshot that was taken last:",
+        "the higher revision may be the abandoned one.",
+        warning,
+        "Choose the history that has your data:",
         describe_snapshot(rival),
         f"    {command_for(rival)}",
         describe_snapshot(best),

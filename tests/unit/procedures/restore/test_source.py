@@ -33,6 +33,7 @@ from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import Remote
 from tests.stored_keys import keys_at
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, unpack
+from tests.unit.salvage.test_histories import write as write_puts
 
 HOST = "etcd-0.example.com"
 GOOD = Sample("3.5.16").snapshot()
@@ -255,11 +256,12 @@ def test_a_backup_of_another_cluster_gets_a_warning(tmp_path: Path) -> None:
 
 def test_the_newest_data_of_a_run_is_chosen(tmp_path: Path, temporary: Path) -> None:
     directory = tmp_path / "run/backup"
-    archive(directory / "a-data.tar.gz", LOW[:-32])
-    archive(directory / "b-data.tar.gz", HIGH[:-32])
+    for name, keys in (("a", "xy"), ("b", "xyz")):
+        write_puts(tmp_path / name / "db", keys)
+        archive(directory / f"{name}-data.tar.gz", (tmp_path / name / "db").read_bytes())
     archive(directory / "c-data.tar.gz", without_root_page(HIGH[:-32]))
     found = accepted(tmp_path / "run")
-    assert (found.revision, found.taken_at) == (read_image(HIGH).revision, TAKEN.timestamp())
+    assert (found.revision, found.taken_at) == (4, TAKEN.timestamp())
     assert "is b-data.tar.gz" in found.notes[0]
     assert "c-data.tar.gz is damaged" in found.notes[1]
     assert "has no checksum" in found.notes[2]
@@ -267,6 +269,12 @@ def test_the_newest_data_of_a_run_is_chosen(tmp_path: Path, temporary: Path) -> 
     final = archive(directory / "a-snapshot-after.tar.gz", LOW)
     assert accepted(directory).label == accepted(final).label == str(final)
     assert not list(temporary.iterdir())
+
+
+def test_two_histories_in_a_run_need_a_choice(tmp_path: Path) -> None:
+    archive(tmp_path / "backup/a-data.tar.gz", LOW[:-32])
+    archive(tmp_path / "backup/b-data.tar.gz", HIGH[:-32])
+    assert refused(tmp_path / "backup").code == "histories-differ"
 
 
 def test_older_data_does_not_replace_a_damaged_snapshot(tmp_path: Path, temporary: Path) -> None:
