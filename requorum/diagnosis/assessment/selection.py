@@ -94,6 +94,9 @@ class Selection:
         choices = []
         for kept, other, lacks in self._comparisons():
             choices.append(describe_choice(kept.best.name, other.best.name, replace(lacks.keys, doubt=lacks.doubt)))
+        doubts = {"" if lacks.count else lacks.doubt for _, _, lacks in self._comparisons()}
+        if self.alternatives and len(doubts) == 1 and all(doubts):  # One reason hides the loss of every choice.
+            choices = [f"Each choice may lose data. {doubts.pop()}"]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
         heading = f"The hosts have {len(histories)} separate histories. A higher revision does not mean newer data."
