@@ -1,4 +1,4 @@
-"""Tell the operator which keys a run has given up: with another history, a replaced member, or a restore."""
+"""List the keys that a run has discarded by choosing a history, replacing a member or restoring a snapshot."""
 
 from __future__ import annotations
 

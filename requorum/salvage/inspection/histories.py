@@ -198,7 +198,7 @@ def _compare_wals(one: Inspection, other: Inspection) -> bool | None:
 
 
 def _is_in_wal(copy: Inspection, member: Inspection) -> bool | None:
-    """Return whether a member's WAL has produced the database of another input; None if that cannot be told."""
+    """Return whether a member's WAL has produced the database of another input; None if that is unknown."""
     for stretch in member.stretches:
         if copy.database.image and stretch.first <= copy.applied <= stretch.last:
             with suppress(DataError):

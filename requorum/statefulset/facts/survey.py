@@ -121,7 +121,7 @@ class Survey:
 
     @property
     def unasked(self) -> list[Replica]:
-        """The members that could not be asked, except for those that an earlier run has already given up."""
+        """The members that could not be asked, except for those that an earlier run has fenced or begun to replace."""
         given_up = {*self.fenced, *(replacement.pod for replacement in self.replacements)}
         return [replica for replica in self.failed if replica.obstacle and replica.name not in given_up]
 
