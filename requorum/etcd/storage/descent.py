@@ -92,6 +92,26 @@ def has_restore_between(lower: State, higher: State) -> bool:
     return entries < revisions
 
 
+def is_altered_copy(one: State, other: State) -> bool:
+    """Return whether two databases are at the same entry of a Raft log, and differ in the bytes of one recent record.
+
+    Damage explains that, whereas two histories would have to agree in everything else by chance. Neither database is
+    newer, so the caller has to compare their keys before it uses one.
+    """
+    if _position_of(one) != _position_of(other):
+        return False
+    with suppress(DataError):
+        differing = _find_differing(one.read_up_to(one.db.revision), other.read_up_to(other.db.revision))
+        if len(differing) == 1:
+            [(ours, theirs)] = differing
+            return len(ours) == len(theirs)
+    return False
+
+
+def _position_of(state: State) -> tuple[object, ...]:
+    return state.member_ids, state.db.term, state.db.consistent_index, state.db.revision
+
+
 def _compare_last_record(lower: State, higher: State) -> Relation:
     """Look in the lower database for the last record that the higher one has from the revisions of both."""
     theirs = higher.read_up_to(lower.db.revision)

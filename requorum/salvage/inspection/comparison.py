@@ -92,7 +92,7 @@ def share_history(one: Inspection, other: Inspection) -> bool | None:
 
     Two members count as different whenever the operator has to choose between them.
     """
-    histories = Histories([one, other])
+    histories = Histories([one, other], has_vote=False)
     if one.source.kind == other.source.kind == "member" and len(histories.choices) > 1:
         return False
     return _IS_SHARED.get(histories.relation(one, other))

@@ -13,7 +13,7 @@ from functools import cache, cached_property
 from itertools import product
 
 from requorum.etcd.storage.ancestry import has_writes, is_produced_by
-from requorum.etcd.storage.descent import Relation, State, has_restore_between, relate
+from requorum.etcd.storage.descent import Relation, State, has_restore_between, is_altered_copy, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.salvage.inputs import Input
 from requorum.salvage.inspection.member import Inspection
@@ -42,10 +42,15 @@ class History:
 
 
 class Histories:
-    """Compares each pair of inputs at most once. It is usable while their files are open."""
+    """Compares each pair of inputs at most once. It is usable while their files are open.
 
-    def __init__(self, inputs: Sequence[Inspection]) -> None:
+    Args:
+        has_vote: The caller compares the keys within a history. Only then does an altered copy belong to it.
+    """
+
+    def __init__(self, inputs: Sequence[Inspection], *, has_vote: bool = True) -> None:
         self.inputs = inputs
+        self._has_vote = has_vote
         self._written = [inspection for inspection in inputs if _has_known_writes(inspection)]
         self._state_of = cache(_read_state)
         self._is_in_wal = cache(_is_in_wal)
@@ -168,12 +173,15 @@ class Histories:
         lower, higher = sorted((one, other), key=lambda inspection: inspection.revision or 0)
         states = [state for state in map(self._state_of, (lower, higher)) if state]
         relation = relate(*states) if len(states) == 2 else Relation.UNKNOWN
+        are_readable = not (one.database.damage or other.database.damage)
+        if relation is Relation.RELATED and self._has_vote and are_readable and is_altered_copy(*states):
+            return Relation.SAME  # A majority or the operator decides which record is right.
         if relation is Relation.SAME and lower.revision != higher.revision:
             # The lower database is a common past, but its member may have gone another way from there.
             may_have_parted = lower.unapplied_writes != 0 and self._is_in_wal(higher, lower) is False
             if _is_just_restored(lower) or (may_have_parted and not higher.database.damage):
                 relation = Relation.RELATED
-        is_certain = relation is Relation.DIFFERENT and not (one.database.damage or other.database.damage)
+        is_certain = relation is Relation.DIFFERENT and are_readable
         if relation is Relation.SAME or is_certain:
             return relation
         # A mismatch shows nothing, because the member may have been restored from that database.

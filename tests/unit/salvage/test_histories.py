@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,8 @@ from requorum.procedures.restore.snapshots.search import search_control_node
 from requorum.salvage.advice import PathAdvice
 from requorum.salvage.choice import Choice, choose_history
 from requorum.salvage.inputs import open_inputs
+from requorum.salvage.inspection.comparison import share_history
+from requorum.salvage.inspection.member import inspect_input
 from requorum.salvage.reading.source import open_source
 from requorum.salvage.rebuild import open_sources
 from requorum.salvage.rescue.bolt_writer import write_database
@@ -120,6 +123,46 @@ def test_compacted_snapshots_are_ordered_only_if_their_times_agree() -> None:
     with pytest.raises(SnapshotError, match="only within one history"):
         choose()
     assert "--restore db/low" in describe_found(search_control_node(Path("db"), "prod"), ())
+
+
+def write_altered(path: Path, *, values: int = 1, index: int = 0, day: int = 1) -> None:
+    """Write the database of "abcd" without a checksum, and change its first values."""
+    write(path, "abcd", index=index)
+    path.write_bytes(path.read_bytes()[:-32].replace(b"value", b"wrong", values))
+    os.utime(path, (day * 86400, day * 86400))
+
+
+@pytest.mark.parametrize("day", [1, 2, 3])
+def test_an_altered_copy_needs_a_majority_whatever_its_time(day: int) -> None:
+    write_altered(Path("db/a"), day=day)
+    write_altered(Path("db/b"), values=0, day=2)
+    with pytest.raises(SnapshotError) as refusal, open_sources(choose().inputs, PathAdvice(())) as sources:
+        sources.choose(None)
+    assert refusal.value.problem.code == "members-differ"
+
+    write_altered(Path("db/c"), values=0, day=2)
+    assert choose().notes == ()
+    with open_sources(choose().inputs, PathAdvice(())) as sources:
+        assert sources.choose(None).base.label == "db/b"
+    with open_source(Path("db"), ()) as source:
+        assert source.label == "db/b"
+
+
+def test_without_a_vote_an_altered_copy_is_not_known_to_share_the_history() -> None:
+    write_altered(Path("db/a"))
+    write_altered(Path("db/b"), values=0)
+    with open_inputs([Path("db")]) as inputs, ExitStack() as files:
+        assert share_history(*(inspect_input(given, files) for given in inputs)) is None
+
+
+@pytest.mark.parametrize("difference", [{"index": 20}, {"values": 2}], ids=["another entry", "two values"])
+def test_a_majority_does_not_choose_between_histories(difference: dict[str, int]) -> None:
+    write_altered(Path("db/a"), **difference)
+    write_altered(Path("db/b"), values=0)
+    write_altered(Path("db/c"), values=0)
+    with pytest.raises(SnapshotError) as refusal:
+        choose()
+    assert refusal.value.problem.code == "histories-differ"
 
 
 def test_a_search_offers_both_histories_whatever_their_times() -> None:
