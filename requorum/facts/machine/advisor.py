@@ -55,6 +55,8 @@ class RuntimeAdvisor(Protocol[Facts]):
     """etcd serves a Kubernetes control plane, which starts an emptied member by itself and writes to it."""
     stop_is_fence: ClassVar[bool] = False
     """A stopped etcd does not start at boot, and nothing can enable it without starting it."""
+    edits_settings: ClassVar[bool] = True
+    """Requorum can change etcd's settings. Otherwise etcd always starts with its own, and only its data is changed."""
     restarts_on_edit: ClassVar[bool] = False
     """An edit of the settings restarts a running etcd."""
     forces_by_flag: ClassVar[bool] = False
