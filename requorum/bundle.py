@@ -22,6 +22,11 @@ def has_steps(file: str) -> bool:
     return (ROOT / "runbook" / file).is_file()
 
 
+def has_step_function(name: str) -> bool:
+    definition = f"def {name}(".encode()
+    return any(definition in file.read_bytes() for file in (ROOT / "runbook").glob("test_*.py"))
+
+
 @cache
 def shell_script(path: str) -> str:
     """Return the source of one of the library's shell scripts, given its path below the package."""

@@ -97,6 +97,7 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
         note_each(cluster.run.client_manual_tasks(), topic="manual-task")
         members = cluster.run.hosts(Role.FINAL_MEMBERS)
         note_each(inventory_cleanup_notes(cluster.run.inventory, members), topic="manual-task")
+        note_each(cluster.unchanged_settings_tasks(), topic="manual-task")
         note_each(upgrade_notes(cluster.run.current_diagnosis, cluster.run.reached.values()), topic="manual-task")
 
 

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from requorum.diagnosis.assessment.hosts import Standing
 from requorum.diagnosis.hazards.other_process import is_other_etcd
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.preflight.start_failures import check_peer_urls, lacks_usable_data
 from requorum.diagnosis.verdict.lineage import own_id
@@ -222,7 +223,7 @@ def _readdressed(value: str, old: Collection[str], new: str) -> str:
 def new_settings(facts: HostFacts, cluster: Iterable[HostFacts]) -> dict[str, str]:
     """Return the settings to write on a moved host: its own URLs, and the moved members' URLs in `initial-cluster`."""
     moves = {one.conf.name: one.move for one in cluster if one.move is not None and one.move.new}
-    written = facts.conf.initial_cluster if facts.conf.get("initial-cluster") else ()
+    written = facts.conf.initial_cluster if facts.conf.get("initial-cluster") and facts.advisor.edits_settings else ()
     pairs = tuple(
         (name, _readdressed(url, moves[name].old, moves[name].new) if name in moves else url) for name, url in written
     )
@@ -337,7 +338,12 @@ def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
     except ConfigError as error:
         values = (f"  {move.written.locate(setting)}: {value}" for setting, value in move.settings.items())
         summary = f"Its new address cannot be written into its settings: {error}"
-        return [Problem("address-not-editable", facts.name, summary, lines("Set these values:", *values, RERUN))]
+        remedy = lines("Set these values:", *values, RERUN)
+        if not facts.advisor.edits_settings:
+            remedy = describe_edit(facts, move.settings)
+        if facts.conf.launch and any(port.address in move.old for port in facts.conf.launch.ports):
+            remedy = lines(f"The container must also publish its ports on {move.new}.", remedy)
+        return [Problem("address-not-editable", facts.name, summary, remedy)]
     return []
 
 

@@ -139,7 +139,7 @@ def boot_state_note(facts: HostFacts) -> str:
     A unit that is `static`, `linked` or `enabled-runtime` may be started by another unit, a timer or a cluster manager.
     """
     state, unit = facts.unit.file_state, facts.unit.runtime.short
-    if state in _CLEAR_BOOT_STATES or facts.advisor.is_enabled_by_generator(facts):
+    if not unit or state in _CLEAR_BOOT_STATES or facts.advisor.is_enabled_by_generator(facts):
         return facts.advisor.boot_note(facts)
     return (
         f"Requorum cannot verify that etcd starts at boot: `systemctl is-enabled {unit}` reports {state or 'nothing'}. "
@@ -172,14 +172,18 @@ def check_same_member_list(reached: Sequence[HostFacts]) -> list[Problem]:
 
 
 def check_no_extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[Problem]:
-    """Return the entries of a member's `initial-cluster` that are not members."""
+    """Return the entries of a member's `initial-cluster` that are not members, if a recovery would have removed them."""
+    return _extra_initial_members(facts, listed, known) if facts.advisor.edits_settings else []
+
+
+def _extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[Problem]:
     members, urls = hosts_of(listed, known), {url for member in listed for url in member.peer_urls}
     return [
         Problem(
             "initial-cluster-extra",
             facts.name,
             f"{facts.conf.locate('initial-cluster')} lists {name} ({url}), which is not a member.",
-            "Remove that entry. etcd does not need a restart.",
+            "Remove that entry. etcd does not need a restart." if facts.advisor.edits_settings else "",
         )
         for name, url in facts.conf.initial_cluster
         if url not in urls and host_of_url(url, facts.name, known) not in members
@@ -192,10 +196,12 @@ def check_no_missing_initial_members(
     """Return the members that are missing from a member's `initial-cluster`, if that is set.
 
     This deserves a note, not a failure: installers do not update existing members when they add new ones.
+    So do the extra entries in settings that Requorum cannot edit, which are included.
     """
+    extra = [] if facts.advisor.edits_settings else _extra_initial_members(facts, listed, known)
     initial = facts.conf.initial_cluster
     urls, hosts = {url for _, url in initial}, {host_of_url(url, facts.name, known) for _, url in initial}
-    return [
+    return extra + [
         Problem(
             "initial-cluster-incomplete",
             facts.name,

@@ -13,6 +13,7 @@ from functools import cache
 from requorum.backups.snapshot_file import read_users
 from requorum.decisions import UNDECIDED
 from requorum.diagnosis.client_hosts import add_client_hosts
+from requorum.diagnosis.manual_edits import check_runbook_knows_runtime
 from requorum.diagnosis.verdict.diagnose import Diagnosis, diagnose
 from requorum.diagnosis.verdict.restart import ChosenForce
 from requorum.diagnosis.wording import lines
@@ -45,7 +46,7 @@ def decide(run: Run, verdict: Diagnosis, notes: Sequence[str] = ()) -> Diagnosis
     run = run.with_diagnosis(verdict)
     found, denials = _complete(run, verdict)
     found = leave_out_unfit(run, found, lambda other: _complete(other, give_verdict(other))[0])
-    found = _refuse_unknown_repairs(run, found)
+    found = _refuse_missing_steps(run, found)
     found = found.refused(check_reports(run), first=True)
     found = _add_outlook(run, found, denials)
     if run.mode == "checks":
@@ -118,9 +119,12 @@ def _check_login(run: Run) -> tuple[bool, list[Problem]]:
     return LoginCheck(etcd.auth, run.remotes, run.reached, found, users, etcd.keep_tail).run()
 
 
-def _refuse_unknown_repairs(run: Run, found: Diagnosis) -> Diagnosis:
-    """Let an unknown repair replace all other problems, because their remedies ignore what it has changed."""
-    if not (problems := tuple(unknown_repairs(run))):
+def _refuse_missing_steps(run: Run, found: Diagnosis) -> Diagnosis:
+    """Let an unknown repair or runtime replace all other problems, because their remedies do not allow for it."""
+    problems = tuple(unknown_repairs(run))
+    if run.mode != "checks":
+        problems += tuple(check_runbook_knows_runtime(run.reached.values()))
+    if not problems:
         return found
     if found.rollback:
         found = found.with_plan(replace(found.rollback, problems=problems))

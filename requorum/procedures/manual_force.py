@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.hosts import manual_force_flags
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.roles import Role, Roles
@@ -12,6 +13,7 @@ from requorum.etcd.config.manual_force import unforced_files, without_manual_for
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.deployment import config_files
 from requorum.facts.host import HostFacts
+from requorum.facts.machine.process import FORCE_FLAG
 from requorum.facts.machine.service import MANAGER
 from requorum.facts.marker import UNFORCE_REPAIR
 from requorum.operations import manual_force
@@ -79,7 +81,7 @@ class ManualForceRepair(Repair):
 
     def findings(self) -> Iterator[Problem]:
         for name, facts in self.run.reached.items():
-            if places := manual_force_flags(facts):
+            if facts.advisor.edits_settings and (places := manual_force_flags(facts)):
                 summary = (
                     f"--force-new-cluster is enabled: {', '.join(places)}. A start with it drops the other members."
                 )
@@ -88,8 +90,19 @@ class ManualForceRepair(Repair):
     def obstacles(self, found: Diagnosis) -> Iterable[Problem]:
         """Return the places from which the flag cannot be removed safely."""
         remedy = "Remove it by hand, and do not restart etcd. If it is in a unit, run:\n  systemctl daemon-reload"
-        hosts = [self.run.reached[name] for name in self.work.hosts]
-        return [Problem("forced-by-hand", f.name, why, remedy) for f in hosts if (why := self._why_not_removable(f))]
+        problems = []
+        for name in self.work.hosts:
+            facts = self.run.reached[name]
+            if facts.advisor.edits_settings:
+                if reason := self._why_not_removable(facts):
+                    problems.append(Problem("forced-by-hand", name, reason, remedy))
+            elif places := manual_force_flags(facts):
+                summary = (
+                    f"--force-new-cluster is enabled: {', '.join(places)}. "
+                    "A start with it drops the other members, and Requorum cannot remove it there."
+                )
+                problems.append(Problem("forced-by-hand", name, summary, describe_edit(facts, {FORCE_FLAG: None})))
+        return problems
 
     def is_past_no_return(self) -> bool:
         """Return whether a flag is gone. An abort must not put it back, because it then starts etcd."""

@@ -95,7 +95,7 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
         yield Problem(
             "data-dir-unset",
             facts.name,
-            f"{conf.path} does not set {conf.spell('data-dir')}, and no running etcd shows the data directory.",
+            f"{conf.place} does not set {conf.spell('data-dir')}, and no running etcd shows the data directory.",
             lines(
                 f"Set {conf.locate('data-dir')} to the directory that contains `member`, or will contain it.",
                 "That is usually /var/lib/etcd. The unit may specify another:",
@@ -113,7 +113,7 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
         yield Problem(
             "settings-overridden",
             facts.name,
-            f"etcd is started with settings that differ from {conf.path}: {'; '.join([*unread, *running])}.",
+            f"etcd is started with settings that differ from {conf.place}: {'; '.join([*unread, *running])}.",
             lines(
                 "Requorum cannot read settings that are given in this way. Follow etcd's own disaster recovery guide."
                 if unread
@@ -249,6 +249,8 @@ def check_process_is_current(facts: HostFacts) -> list[Problem]:
     serves in a quorum looks as if it did not respond, and the cluster as if it had to be forced.
     """
     conf = facts.conf
+    if not facts.advisor.edits_settings:  # Its settings were taken from the process.
+        return []
     if conf.launch is None or facts.move or facts.api.status is not None or facts.unit.active != "active":
         return []
     differences = [

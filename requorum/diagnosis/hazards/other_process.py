@@ -19,7 +19,9 @@ def is_other_etcd(facts: HostFacts, process: Process) -> bool:
     Other data alone does not show that, because the member's directory may have been moved or its settings edited.
     """
     conf = facts.conf
-    if not process.has_arguments or process.belongs_to(facts.unit.runtime.unit):
+    # With observed settings, the unit may be unknown, or that of a supervisor with several programs.
+    is_in_own_unit = facts.advisor.edits_settings and process.belongs_to(facts.unit.runtime.unit)
+    if not process.has_arguments or is_in_own_unit:
         return False
     has_own_name = (process.setting("name") or "default") == conf.name
     if not process.uses_data_of(conf):

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from shlex import quote
 
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.space import SEGMENT, Use, check_space
 from requorum.diagnosis.wording import etcdctl, lines
 from requorum.etcd.config.editable import is_single_file
@@ -95,11 +96,14 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
         remedy += "\nThe recovery then clears the alarm."
     else:
         summary += "With that quota, etcd would soon raise NOSPACE, and the whole cluster would refuse writes."
-        remedy += "\nOr let the recovery raise the quota on every member: rerun with --quota SIZE."
+        if facts.advisor.edits_settings:
+            remedy += "\nOr let the recovery raise the quota on every member: rerun with --quota SIZE."
     return [Problem("quota-too-small", facts.name, summary, remedy)]
 
 
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
+    if not facts.advisor.edits_settings:
+        return describe_edit(facts, {QUOTA: str(quota)})
     conf, start = facts.conf, "Raise the quota on this host. Do not restart etcd."
     if has_quota_flag(facts):
         return (

@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 
 from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.diagnosis.preflight.clocks import clock_advice
 from requorum.diagnosis.preflight.requirements import check_etcdutl, check_programs, check_sandbox, check_user_access
@@ -23,6 +24,7 @@ from requorum.diagnosis.preflight.start_failures import (
 from requorum.diagnosis.wording import as_sentence, command, lines, read_only_advice
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
+from requorum.etcd.config.observed import launcher_of
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.facts.bump import has_bump_copy
 from requorum.facts.host import HostFacts
@@ -151,16 +153,19 @@ def _check_backup_location(facts: HostFacts, backup: PurePosixPath) -> list[Prob
 
 def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
     runtime, remedy = facts.unit.runtime, "Stop that process by hand."
+    launcher = launcher_of(facts.conf)
+    owner = launcher.name if launcher else "the unit"
+    start = launcher.start if launcher else f"systemctl start --no-block {runtime.short}"
     if will_start or facts.api.is_healthy:
-        remedy += f" Then check that the unit can start etcd:\n  systemctl start --no-block {runtime.short}"
+        remedy += f" Then check that {owner} can start etcd:\n  {start}"
     if facts.api.is_healthy:
         remedy += "\nWait until it is back before you stop etcd on the next host. The others may need its vote."
     return [
         Problem(
             "etcd-outside-unit",
             facts.name,
-            f"etcd process {process.pid} runs in {process.unit or process.group}, not in {runtime.unit}. "
-            "Stopping the unit would not stop it.",
+            f"etcd process {process.pid} runs in {process.unit or process.group}, "
+            f"not in {owner if launcher else runtime.unit}. Stopping {owner} would not stop it.",
             remedy,
         )
         for process in facts.advisor.stray_processes(facts)
@@ -195,6 +200,8 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
         remedy = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
         if facts.forced:
             remedy += f"\nThen restart etcd:\n  {facts.advisor.restart_command(facts)}"
+        if not facts.advisor.edits_settings:
+            remedy = describe_edit(facts, {FORCE_FLAG: None})
         return [Problem("forced-by-hand", facts.name, summary, remedy)]
     if will_start and facts.conf.launch is None and facts.has_flag(FORCE_FLAG):  # a unit's flag is overridden
         return [
@@ -227,7 +234,7 @@ def _check_settings(facts: HostFacts) -> list[Problem]:
 
 
 def _setting_missing(facts: HostFacts, setting: str, consequence: str = "") -> Problem:
-    summary = f"{facts.conf.path} does not set {facts.conf.spell(setting)}.{consequence}"
+    summary = f"{facts.conf.place} does not set {facts.conf.spell(setting)}.{consequence}"
     return Problem("config-setting-missing", facts.name, summary, "Add it with the value that this member uses.")
 
 
@@ -242,6 +249,8 @@ def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]
 
 def _check_member_name(facts: HostFacts) -> list[Problem]:
     conf = facts.conf
+    if not facts.advisor.edits_settings:
+        return []
     try:
         editable_paths(conf)
     except ConfigError:  # `_check_settings` reports that no name can be written
@@ -430,8 +439,11 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool, re
 def manual_force_flags(facts: HostFacts) -> list[str]:
     """Return the files and running processes in which someone other than Requorum forces a new cluster.
 
-    Requorum forces only a host that has its recovery marker.
+    Requorum forces only a host that has its recovery marker, and never through settings that it cannot edit.
     """
+    if not facts.advisor.edits_settings:
+        is_set = facts.conf.get(FORCE_FLAG).lower() in ("1", "t", "true")
+        return [f"in {facts.conf.place}"] if is_set else _force_places(facts, facts.processes)
     return _force_places(facts, facts.manually_forced)
 
 

@@ -80,7 +80,8 @@ def denied_directories(facts: HostFacts, *, creates_wal: bool) -> list[Denied]:
 def check_user_access(facts: HostFacts, *, creates_wal: bool, repairs: bool = True) -> list[Problem]:
     """Return why etcd's user cannot reach its directories. With `repairs`, it is given those that only etcd uses."""
     if user := facts.machine.provisions.unknown_user:
-        summary = f"{facts.unit.runtime.unit} runs etcd as the user {user}, who does not exist."
+        definition = facts.unit.runtime.unit if facts.advisor.edits_settings else facts.conf.place
+        summary = f"{definition} runs etcd as the user {user}, who does not exist."
         remedy = f"Create the user:\n  useradd --system --shell /sbin/nologin {shlex.quote(user)}"
         return [Problem("etcd-user-missing", facts.name, summary, remedy)]
     parents = [one for one in denied_directories(facts, creates_wal=creates_wal) if one.kind != "own"]

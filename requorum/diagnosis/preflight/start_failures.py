@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.capacity import has_alarm
 from requorum.diagnosis.preflight.clocks import check_clock
 from requorum.diagnosis.preflight.space import check_not_full
@@ -147,13 +148,16 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     conf = facts.conf
     found = conf.settings.get("initial-advertise-peer-urls")
+    remedy = f"Correct {conf.locate('initial-advertise-peer-urls')}."
+    if not facts.advisor.edits_settings:
+        remedy = describe_edit(facts, {"initial-advertise-peer-urls": ",".join(own.peer_urls)})
     return Problem(
         "peer-url-mismatch",
         facts.name,
-        f"{found.path if found else conf.path} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
+        f"{conf.source.place_of(found)} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
         "but the other members know this one at "
         f"{', '.join(own.peer_urls)}.",
-        f"Correct {conf.locate('initial-advertise-peer-urls')}.",
+        remedy,
     )
 
 

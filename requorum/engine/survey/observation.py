@@ -29,7 +29,7 @@ def recorded_launcher(found: Discovered) -> Launcher | None:
     return Launcher(**json.loads(text)["launcher"]) if text else None
 
 
-def observe(  # noqa: PLR0913, PLR0917
+def observe(
     name: str,
     remote: Remote,
     found: Discovered,

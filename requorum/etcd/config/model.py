@@ -56,6 +56,10 @@ class ConfigSource(Protocol):
     def required(self) -> tuple[str, ...]:
         """The files that must exist, whatever the others contain."""
 
+    def place_of(self, setting: Setting | None) -> str:
+        """Return where the operator edits a setting, or adds one that is not set."""
+        return setting.path if setting else self.paths[0]
+
     def as_read_by(self, version: str, dialect: Dialect) -> ConfigSource:
         """Return this source for a version of etcd and for its runtime's syntax, which discovery does not know yet."""
 
@@ -197,8 +201,12 @@ class EtcdConfig:
 
     def locate(self, setting: str) -> str:
         """Return the name and file of a setting for a message, such as `ETCD_NAME in /etc/etcd/etcd.conf`."""
-        found = self.settings.get(setting)
-        return f"{self.spell(setting)} in {found.path if found else self.path}"
+        return f"{self.spell(setting)} in {self.source.place_of(self.settings.get(setting))}"
+
+    @property
+    def place(self) -> str:
+        """Where the operator adds a setting, for a message. It need not be a file."""
+        return self.source.place_of(None)
 
     def line_of(self, setting: str) -> int:
         """Return the line (from 1) on which a setting is written; 0 if it is not set."""

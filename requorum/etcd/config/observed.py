@@ -63,6 +63,10 @@ class ObservedSource(ConfigSource):
     def required(self) -> tuple[str, ...]:
         return ()
 
+    def place_of(self, setting: Setting | None) -> str:
+        """The origin of a value, such as the log, is not where it can be edited."""
+        return self.launch.config_file or f"etcd's definition ({self.launcher.name})"
+
     def as_read_by(self, version: str, dialect: Dialect) -> ConfigSource:
         return self
 

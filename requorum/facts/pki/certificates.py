@@ -342,8 +342,8 @@ def _explain_unreadable(host: str, conf: EtcdConfig, files: Iterable[Certificate
 
 
 def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]) -> Problem:
-    summary = f"The {pair.urls} URL uses HTTPS, but {conf.path} does not set {', '.join(map(conf.spell, unset))}."
-    remedy = f"Add the missing settings to {conf.path}."
+    summary = f"The {pair.urls} URL uses HTTPS, but {conf.place} does not set {', '.join(map(conf.spell, unset))}."
+    remedy = f"Add the missing settings to {conf.place}."
     if pair.ca in unset and pair.deprecated_ca in conf.settings:
         summary += f" It sets the deprecated {conf.spell(pair.deprecated_ca)}."
         remedy = f"Replace the deprecated setting:\n{RENAME_CA_SETTINGS}"

@@ -11,6 +11,7 @@ from dataclasses import replace
 from requorum.audit.text import size as readable
 from requorum.diagnosis.assessment.means import FREE_SPACE, REPLACE
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.capacity import (
     QUOTA,
     configured_quota,
@@ -237,10 +238,14 @@ class RaiseQuota(Repair):
         for facts in (self.run.reached[name] for name in self.work.hosts):
             if reason := self._why_not_editable(facts):
                 remedy = f"Set {QUOTA} to {self.quota} on that host by hand. Do not restart etcd. Then rerun."
+                if not facts.advisor.edits_settings:
+                    remedy = describe_edit(facts, {QUOTA: str(self.quota)})
                 yield Problem("quota-not-editable", facts.name, f"Its quota cannot be edited: {reason}", remedy)
         yield from _check_unshrunk_database(self.run)
 
     def _why_not_editable(self, facts: HostFacts) -> str:
+        if not facts.advisor.edits_settings and configured_quota(facts) < self.quota:
+            return f"Requorum does not change {facts.conf.place}."
         if has_quota_flag(facts) and configured_quota(facts) < self.quota:
             return f"a flag on etcd's command line overrides {facts.conf.path}."
         try:

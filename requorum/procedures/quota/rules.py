@@ -6,7 +6,9 @@ from collections.abc import Mapping
 
 from requorum.audit.text import size as readable
 from requorum.decisions import Decisions
+from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.capacity import (
+    QUOTA,
     configured_quota,
     database_bytes,
     has_room,
@@ -55,7 +57,7 @@ def check_live_data_fits(usage: Usage, facts: HostFacts, quota: int) -> list[Pro
         ),
     )
     deletion = "While the cluster has quorum, you can instead delete keys that you do not need, and rerun."
-    remedy, decision = _ask_for_quota(usage.size)
+    remedy, decision = _ask_for_quota(facts, usage.size)
     return [Problem("quota-full", facts.name, summary, lines(remedy, deletion), decision)]
 
 
@@ -69,10 +71,13 @@ def check_room_to_defragment(facts: HostFacts, size: int, *, is_survivor: bool) 
 def check_file_fits(size: int, facts: HostFacts, quota: int) -> list[Problem]:
     """Return a problem if a database file of this size reaches this host's quota."""
     summary = f"The database has {readable(size)}, and the quota is {readable(quota)}. The cluster would refuse writes."
-    remedy, decision = _ask_for_quota(size)
+    remedy, decision = _ask_for_quota(facts, size)
     return [Problem("quota-too-small", facts.name, summary, remedy, decision)] if size >= quota else []
 
 
-def _ask_for_quota(size: int) -> tuple[str, Decisions]:
+def _ask_for_quota(facts: HostFacts, size: int) -> tuple[str, Decisions]:
+    if not facts.advisor.edits_settings:
+        edit = describe_edit(facts, {QUOTA: str(suggest_quota(size))})
+        return lines("Every member needs a higher quota. Begin with this one.", edit), Decisions()
     decision = Decisions(quota=suggest_quota(size))
     return f"To raise the quota, which restarts one member at a time, {rerun_with(decision)}.", decision

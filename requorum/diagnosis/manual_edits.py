@@ -1,0 +1,160 @@
+"""The edits that the operator has to make where Requorum changes only data.
+
+Invariant: following the advice starts no member that is not serving now, and deletes no volume.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from shlex import quote
+
+from requorum import bundle
+from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.diagnosis.wording import RERUN, command, lines, names_of
+from requorum.etcd.config.editable import DISCOVERY_SETTINGS
+from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.observed import FENCE_NAME, Launcher, launcher_of
+from requorum.facts.host import HostFacts
+from requorum.facts.machine.process import FORCE_FLAG
+from requorum.problems import Problem
+
+Edit = Mapping[str, str | None]
+"""The new value of each setting, or None to remove it."""
+
+_GUIDE = "docs/guides/data-only.md"
+_STARTS_CONTAINER = re.compile(r"\b(docker|podman) +(container +)?start\b")
+_ONE_AT_A_TIME = "Wait until it serves before you change another member. Writes pause if the quorum needs this one."
+
+
+def describe_edit(facts: HostFacts, edit: Edit) -> str:
+    """Return how the operator changes a member's settings, so that the next run observes the new values."""
+    conf = facts.conf
+    launcher = launcher_of(conf)
+    if process_with_detached_files(facts):
+        return "Do not stop etcd or change its settings yet, because its data exists only in open files."
+    change = _describe_values(conf, edit)
+    if launcher is None or conf.launch is None:
+        return f"In {conf.place}, {change}. {RERUN}"
+    keeps_container = launcher.kind == "container" or _STARTS_CONTAINER.search(facts.unit.exec_start + launcher.start)
+    if launcher.engine and keeps_container and not conf.launch.config_file:
+        return lines(_describe_new_container(facts, launcher, conf.launch.container, change), RERUN)
+    if facts.api.is_healthy:
+        return lines(
+            f"In {conf.place}, {change}. Then restart etcd:",
+            command(_chain(_reload_command(launcher), facts.advisor.restart_command(facts))),
+            f"{_ONE_AT_A_TIME} {RERUN}",
+        )
+    return lines(
+        f"In {conf.place}, {change}. Then run this, and leave etcd stopped:",
+        command(_reload_stopped_command(facts, launcher)),
+        "" if conf.launch.config_file else _describe_inventory_entry(edit),
+        RERUN,
+    )
+
+
+def _describe_values(conf: EtcdConfig, edit: Edit) -> str:
+    phrases = []
+    for setting, value in edit.items():
+        name = conf.spell(setting)
+        if value is None:
+            phrases.append(f"remove `{name}`")
+        elif conf.launch and conf.launch.config_file:
+            phrases.append(f"set `{setting}: {value}`")
+        else:
+            phrases.append(f"set `{name}={quote(value)}`")
+    return " and ".join(phrases)
+
+
+def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, change: str) -> str:
+    """The new container is created first, because a stop may delete an anonymous volume that no other one uses."""
+    engine = launcher.engine
+    current = quote(name)
+    new = quote(f"{name}-new")
+    old = quote(f"{name}-old-{facts.machine.time:%Y%m%d-%H%M%S}")
+    swap = [f"{engine} inspect -f '{{{{.Name}}}}' {new}", launcher.stop]
+    if launcher.restart_policy not in ("", "no"):  # Otherwise the engine may start both after a reboot.
+        swap.insert(1, f"{engine} update --restart=no {current}")
+    if not launcher.is_lost_on_stop:
+        swap.append(f"{engine} rename {current} {old}")
+    swap.append(f"{engine} rename {new} {current}")
+    if facts.api.is_healthy:
+        swap.append(launcher.start)
+    return lines(
+        f"Create a second container from the command that created {name}. In that command, {change}. "
+        f"Replace `{engine} run` with `{engine} create --name {new} --volumes-from {current}`, "
+        "and leave out -d, --rm, the old name and the volumes. Keep the same image.",
+        "Then put it in the place of the old container:",
+        command(_chain(*swap)),
+        _ONE_AT_A_TIME if facts.api.is_healthy else "Do not start it.",
+    )
+
+
+def _reload_command(launcher: Launcher) -> str:
+    """Return the command with which the launcher reads its definition again; empty if none is known."""
+    if launcher.kind == "supervisord":
+        control, _, program = launcher.stop.rpartition(" stop ")
+        group = program.strip("'").partition(":")[0]
+        return f"{control} update {quote(group)}"
+    return "systemctl daemon-reload" if launcher.kind == "unit" else ""
+
+
+def _reload_stopped_command(facts: HostFacts, launcher: Launcher) -> str:
+    reload = _chain(_reload_command(launcher), launcher.stop)
+    if launcher.kind != "supervisord" or facts.unit.fenced:
+        return reload
+    # supervisord starts a program whose definition has changed.
+    directory = quote(facts.conf.data_dir)
+    fence = f"{directory}/{FENCE_NAME}"
+    create = "" if facts.machine.data_exists else f"mkdir -p {directory}"
+    return _chain(create, f"touch {fence}", reload, f"rm {fence}")
+
+
+def _describe_inventory_entry(edit: Edit) -> str:
+    entries = []
+    for setting, value in edit.items():
+        unset = "false" if setting == FORCE_FLAG else ""
+        entries.append(f'{setting}: "{value or unset}"')
+    return lines(
+        "A stopped etcd may not show the edit. Add this to the host's entry in the inventory until etcd runs again:",
+        command(f"settings: {{{', '.join(entries)}}}"),
+    )
+
+
+def _chain(*commands: str) -> str:
+    return " && ".join(filter(None, commands))
+
+
+def unchanged_settings_tasks(members: Sequence[HostFacts], *, is_complete: bool) -> list[str]:
+    """Return the edits without which a member would start wrongly after a later loss of its data.
+
+    Args:
+        members: The hosts that end as members.
+        is_complete: No member is missing from them, or is to join later. Only then is the right list known.
+    """
+    pairs = [(facts.conf.name, url) for facts in members for url in facts.conf.peer_urls]
+    hosts_by_task: dict[str, list[HostFacts]] = {}
+    for facts in members:
+        conf = facts.conf
+        edit: dict[str, str | None] = {}
+        risk = "start with an outdated member list"
+        if is_complete and set(conf.initial_cluster) != set(pairs):
+            edit["initial-cluster"] = ",".join(map("=".join, pairs))
+            edit.update(dict.fromkeys(filter(conf.get, DISCOVERY_SETTINGS)))
+        if conf.get("initial-cluster-state") != "existing":
+            edit["initial-cluster-state"] = "existing"
+            risk = "bootstrap an empty cluster"
+        if edit and not facts.advisor.edits_settings:
+            task = f"If it ever loses its data, etcd may {risk}. At a quiet time, {_describe_values(conf, edit)}."
+            hosts_by_task.setdefault(task, []).append(facts)
+    return [f"{names_of(hosts)}: {task} See {bundle.shown(_GUIDE)}." for task, hosts in hosts_by_task.items()]
+
+
+def check_runbook_knows_runtime(hosts: Iterable[HostFacts]) -> list[Problem]:
+    """Return a problem if a site's copy of an earlier runbook would try to edit settings that were only observed."""
+    observed = [facts for facts in hosts if not facts.advisor.edits_settings]
+    if not observed or bundle.has_step_function("test_force_copy"):
+        return []
+    summary = f"Requorum cannot edit etcd's settings on {names_of(observed)}, and this runbook's steps depend on that."
+    remedy = "Use the runbook of this version of Requorum, or merge its changes into your copy."
+    return [Problem("runbook-outdated", "", summary, remedy)]
