@@ -6,6 +6,7 @@ from requorum.api import (
     ACTS,
     FROM_SURVIVOR,
     Authority,
+    Change,
     ClientHost,
     Cluster,
     EarlySnapshot,
@@ -46,7 +47,8 @@ def test_move_data_aside(host: Host, cluster: Cluster) -> None:
     with postcondition("the data directory contains nothing that etcd would read"):
         for directory in data_directories(host):
             entries = host.check_output("ls -A %s", directory).splitlines()  # `listdir` would miss dotfiles
-            left = [name for name in entries if name != "lost+found" and not name.startswith(paths.BACKUP_STEM)]
+            kept = ("lost+found", host.facts.unit.runtime.fence.removeprefix(f"{directory}/"))
+            left = [name for name in entries if name not in kept and not name.startswith(paths.BACKUP_STEM)]
             assert not left, f"{directory} contains {', '.join(left)}."
 
 
@@ -135,7 +137,7 @@ class Join:
         executor.apply(operations.membership.add_learner(self.survivor, self.joiner, self.members))
 
     def configure(self, executor: Executor) -> None:
-        """Set initial-cluster to the members and this host, and its state to `existing`. Give etcd its directories."""
+        """Tell the host about its cluster, through initial-cluster or a first WAL. Give etcd its directories."""
         if self.etcd.name not in self.cluster.diagnosis.others:  # It was not fenced.
             executor.apply(operations.etcd.stop_failing_pod(self.joiner))
         executor.apply(operations.etcd.clear_leftover_force(self.joiner))
@@ -176,7 +178,14 @@ class Join:
 
     def roll_back(self, executor: Executor) -> str:
         """Remove and fence the member again. If it has cost the cluster its quorum, force the survivor once more."""
-        return roll_back_join(self.etcd, self.cluster, executor)
+        return roll_back_join(self.etcd, self.cluster, executor, self.force_copy)
+
+    def force_copy(self) -> list[Change]:
+        """Return the changes that force the survivor once more, without a flag."""
+        facts = self.cluster.survivor.read_facts("machine")
+        recovery = self.cluster.recovery
+        staging = operations.bump.stage_forced(facts, recovery, needs_login=self.cluster.run.auth_enabled)
+        return [*staging, *operations.bump.start_on_forced(facts, recovery)]
 
     @property
     def needs_comparison(self) -> bool:

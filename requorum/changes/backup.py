@@ -119,7 +119,8 @@ local before hashing db_sum asking= flushing= checking= hashed=  # `hashed` is {
 mkdir -p "$(dirname {to})" || return 1
 listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
   (cd {part} && find . -type d -printf '%p/\\0') | (cd "$1" && xargs -0 -r sh -c '
-    find "$@" -maxdepth 1 -type f ! -name "*.wal" ! -name "*.tmp" ! -path "./{self.leave_out}" -print0' find)
+    find "$@" -maxdepth 1 -type f ! -name "*.wal" ! -name "*.tmp" ! -path "./{self.leave_out}" \\
+      ! -path "./${{etcd_fence##*/}}" -print0' find)
 }}
 is_equal() {{  # compare the other files by content. Hashing is slower than cmp, but takes one process for many small files.
   local file small=(/dev/null)
@@ -155,7 +156,7 @@ resolve_links() {{  # replace each symlink that leaves the tree by a copy of its
   done
 }}
 copy_files() {{
-  (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' -print0 |
+  (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' ! -name "${{etcd_fence##*/}}" -print0 |
     xargs -0 -r cp -a --reflink=auto --sparse=always -t {part}) && resolve_links
 }} 2>&1
 copy() {{

@@ -14,7 +14,9 @@ from requorum.remote.sync import SYNC_PROGRAM
 MOVE_FUNCTIONS = f"""{NEEDED}
 passes() {{ ls "$1" 2>/dev/null | grep -xE '[0-9]+(\\.part)?' | sort -n; }}  # list the passes in a directory, in order
 next_pass() {{ local last; last=$(passes "$1" | tail -n 1); echo $((${{last%.part}} + 1)); }}
-contents() {{ find -H "$1" -mindepth 1 -maxdepth 1 ! -name '{BACKUP_GLOB}' ! -name lost+found "${{@:2}}"; }}
+contents() {{
+  find -H "$1" -mindepth 1 -maxdepth 1 ! -name '{BACKUP_GLOB}' ! -name lost+found ! -name "${{etcd_fence##*/}}" "${{@:2}}"
+}}
 is_movable() {{  # fail if a directory is or contains a system directory
   local needed
   needed=$(needed_in "$1")

@@ -403,6 +403,13 @@ def _with_boot_state(facts: HostFacts, state: str) -> HostFacts:
     return replace(facts, unit=replace(facts.unit, file_state=state, runtime=runtime))
 
 
+def with_own_file(facts: HostFacts, path: str, *, present: bool) -> HostFacts:
+    """Return the simulated facts once a fence or a force that needs no reload of systemd is added or removed."""
+    unit = facts.unit.without_file(path)
+    others = tuple(drop_in for drop_in in unit.drop_ins if drop_in != path)
+    return replace(facts, unit=replace(unit, drop_ins=(*others, path) if present else others))
+
+
 def started(facts: HostFacts) -> HostFacts:
     """Return a host's simulated facts once its etcd is serving, and the start has removed the flag and the fence."""
     if facts.unit.active == "active" and facts.processes:

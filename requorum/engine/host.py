@@ -31,7 +31,11 @@ class _Supervised:
     """An etcd that another service runs, such as Docker, with the attributes of testinfra's service."""
 
     def __init__(self, member: EtcdMember, supervisor: Service) -> None:
-        self.name, self._member, self._supervisor = f"etcd under {supervisor.name}", member, supervisor
+        self.name, self._member, self._supervisor = (
+            f"etcd under {supervisor.name or 'its launcher'}",
+            member,
+            supervisor,
+        )
 
     @property
     def is_running(self) -> bool:
@@ -39,7 +43,8 @@ class _Supervised:
 
     @property
     def is_enabled(self) -> bool:
-        return self._supervisor.is_enabled
+        """True also if it is unknown what starts etcd at boot. `boot_state_note` reports that."""
+        return not self._member.surveyed.unit.file_state or self._supervisor.is_enabled
 
 
 class Host(TestinfraHost):

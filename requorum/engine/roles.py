@@ -109,11 +109,11 @@ class Role(str, Enum):
     KUBEADM_SURVIVOR = "kubeadm survivor"
     """The survivor, if it is kubeadm's pod, which an edit of its settings restarts."""
     EDITABLE_SURVIVOR = "editable survivor"
-    """The survivor, unless it is `KUBEADM_SURVIVOR`."""
+    """The survivor, if its settings can be edited without a restart."""
     KUBEADM_MEMBERS = "kubeadm members"
     """The final members that are kubeadm's pods."""
     EDITABLE_MEMBERS = "editable members"
-    """The final members that are not `KUBEADM_MEMBERS`."""
+    """The final members whose settings can be edited without a restart."""
     FAILING_SURVIVOR = "failing survivor"
     """Without quorum: the survivor, if it is kubeadm's pod and one of its probes is going to kill it."""
     PROBED_MEMBERS = "probed"
@@ -199,6 +199,7 @@ class Roles:
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.to_start, *diagnosis.joiners}
         pods = {name for name, facts in reached.items() if facts.advisor.is_run_by_kubelet} & affected
         kubeadm = {name for name, facts in reached.items() if facts.advisor.restarts_on_edit}
+        unedited = kubeadm | {name for name, facts in reached.items() if not facts.advisor.edits_settings}
         ordered = {order.host for order in self.orders}
         restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
         pod = self._pod_without_quorum()
@@ -241,9 +242,9 @@ class Roles:
             Role.PODS: pods,
             Role.FINAL_PODS: (pods & final) - kubeadm,
             Role.KUBEADM_SURVIVOR: survivor & kubeadm,
-            Role.EDITABLE_SURVIVOR: survivor - kubeadm,
+            Role.EDITABLE_SURVIVOR: survivor - unedited,
             Role.KUBEADM_MEMBERS: final & kubeadm,
-            Role.EDITABLE_MEMBERS: final - kubeadm,
+            Role.EDITABLE_MEMBERS: final - unedited,
             Role.FAILING_SURVIVOR: survivor if pod and pod.advisor.is_killed_without_quorum(pod) else set(),
             Role.PROBED_MEMBERS: self._probed_members(),
             Role.PROBED_SURVIVOR: survivor if pod and pod.unit.probed and pod.unit.runtime.runs_at_boot else set(),

@@ -1,6 +1,6 @@
-"""How far the revision bump has got on the survivor.
+"""How far the work on a copy of the survivor's data has got: the revision bump, or a forced start without one.
 
-A bumped copy of the survivor's data is staged while the member is fenced, and then swapped in. Staged data is valid only
+The copy of the survivor's data is staged while the member is fenced, and then swapped in. Staged data is valid only
 until the old data serves again, so it is discarded unless the swap has begun. Once the swap has begun, it is always finished.
 """
 
@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Literal
 
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Marker, Restore
@@ -18,6 +19,9 @@ from requorum.facts.restore import Stage, stage_of
 from requorum.facts.state.api import Hash, parse_hash
 from requorum.remote import Remote, harmless
 from requorum.remote.watch import watch_read
+
+Purpose = Literal["bump", "force"]
+"""Why a copy is made. One for the bump may be forced too."""
 
 
 @dataclass(frozen=True)
@@ -69,14 +73,19 @@ def parse_forced_copy(text: str) -> ForcedCopy | None:
         return None
 
 
-def staging_id(recovery: str) -> str:
-    """Return the ID in the name of the bump's staging directory. It is a stored format."""
-    return f"{recovery}-bump"
+def staging_id(recovery: str, purpose: Purpose = "bump") -> str:
+    """Return the ID in the name of the copy's staging directory. It is a stored format."""
+    return f"{recovery}-{purpose}"
 
 
-def aside_id(recovery: str) -> str:
-    """Return the ID in the name of the directory that receives the data from before the bump. It is a stored format."""
-    return f"{recovery}-before-bump"
+def aside_id(recovery: str, purpose: Purpose = "bump") -> str:
+    """Return the ID in the name of the directory that receives the data which the copy replaces. It is a stored format."""
+    return f"{recovery}-before-{purpose}"
+
+
+def staged_purpose(facts: HostFacts) -> Purpose:
+    """Return the purpose of the staged copy, if there is one."""
+    return "force" if facts.marker and stage_of(facts, staging_id(facts.marker.recovery, "force")) else "bump"
 
 
 def bump_of(facts: HostFacts) -> DatabaseBump | Restore | None:
@@ -85,24 +94,26 @@ def bump_of(facts: HostFacts) -> DatabaseBump | Restore | None:
 
 
 def bump_stage(facts: HostFacts) -> Stage | None:
-    """Return the stage of the bump's staging directory; None if there is none."""
-    return stage_of(facts, staging_id(facts.marker.recovery)) if facts.marker else None
+    """Return the stage of the copy's staging directory; None if there is none."""
+    return stage_of(facts, staging_id(facts.marker.recovery, staged_purpose(facts))) if facts.marker else None
 
 
 def has_bump_copy(facts: HostFacts) -> bool:
     """Return whether the bump has taken its space on a survivor that no host has joined: staged data, or the old data."""
     if facts.own_marker is None:
         return False
-    has_old_data = facts.needs_verification and aside_id(facts.own_marker.recovery) in facts.machine.data_aside
+    replaced = {aside_id(facts.own_marker.recovery), aside_id(facts.own_marker.recovery, "force")}
+    has_old_data = facts.needs_verification and not replaced.isdisjoint(facts.machine.data_aside)
     return bump_stage(facts) is not None or has_old_data
 
 
 def is_swapping(facts: HostFacts) -> bool:
     """Return whether the swap was interrupted, so that the data directory may have neither the old nor the new data."""
-    if facts.marker is None or bump_of(facts) is None or facts.api.is_healthy:
+    purpose = staged_purpose(facts)
+    if facts.own_marker is None or facts.api.is_healthy or (purpose == "bump" and bump_of(facts) is None):
         return False
     stage, has_old_data = bump_stage(facts), facts.data is not None and facts.data.has_wal and not facts.data.error
-    is_moving = aside_id(facts.marker.recovery) in facts.machine.data_aside and not has_old_data
+    is_moving = aside_id(facts.own_marker.recovery, purpose) in facts.machine.data_aside and not has_old_data
     return stage is Stage.INSTALLED or (stage is Stage.STAGED and is_moving)
 
 
@@ -130,7 +141,9 @@ def recorded_bumps(hosts: Iterable[HostFacts]) -> list[DatabaseBump | Restore]:
 
 def is_bumped(facts: HostFacts) -> bool:
     """Return whether the unfinished recovery has bumped this member, or only has to finish the swap."""
-    return facts.own_marker is not None and (has_bumped_data(facts, facts.own_marker) or is_swapping(facts))
+    if facts.own_marker is None:
+        return False
+    return has_bumped_data(facts, facts.own_marker) or (is_swapping(facts) and staged_purpose(facts) == "bump")
 
 
 def is_bump_pending(facts: HostFacts | None, bump: DatabaseBump | Restore | None) -> bool:

@@ -149,6 +149,9 @@ def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[s
     conf, baseline = facts.conf, facts.baseline
     created = [path for path, checksum in baseline.files if not checksum] if baseline else []
     settings = () if is_single_file(conf) else sorted(conf.texts.keys() - created)
+    if not facts.advisor.edits_settings:  # Only a recovery saves the observed settings on the host.
+        more = (*more, *settings, *facts.advisor.definition_files(facts))
+        settings = ()
     required = tuple(path for path in settings if not _is_in_tree(path))
     extra = {path for path in (*more, *facts.unit.forces) if path.startswith("/")} - set(required)
     optional = tuple(sorted(path for path in {*conf.referenced_files, *extra} if not _is_in_tree(path)))

@@ -34,8 +34,9 @@ def stop(facts: HostFacts) -> list[Change]:
 
 
 def stop_failing_pod(facts: HostFacts) -> list[Change]:
-    """Stop kubeadm's pod unless it serves, so that its settings can be edited and its next start has no back-off."""
-    return stop(facts) if facts.advisor.restarts_on_edit and not facts.api.is_healthy else []
+    """Stop a joiner that does not serve, if it must not start while it is prepared. Its next start has no back-off then."""
+    must_be_stopped = facts.advisor.restarts_on_edit or not facts.advisor.edits_settings
+    return stop(facts) if must_be_stopped and not facts.api.is_healthy else []
 
 
 def start_without_quorum(facts: HostFacts) -> list[Change]:
@@ -166,9 +167,10 @@ def list_members(facts: HostFacts, through: HostFacts, hosts: Iterable[HostFacts
 def list_members_for_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
     """Set `initial-cluster` to the member list of `through` plus this host, and `initial-cluster-state` to `existing`.
 
-    Raises MissingFactError if that list is unknown.
+    A joiner whose settings stay as they are gets its first WAL instead. Raises MissingFactError if that list is unknown.
     """
-    return set_initial_cluster(facts, [*through.members, _itself(facts)], "existing")
+    edits = set_initial_cluster(facts, [*through.members, _itself(facts)], "existing")
+    return [*edits, *runtime_of(facts).prepare_join(facts, through)]
 
 
 def _itself(facts: HostFacts) -> Member:
@@ -196,6 +198,8 @@ def set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str 
 
     Raises MissingFactError if a member's name cannot be written to the file.
     """
+    if not facts.advisor.edits_settings:
+        return []
     wanted = _unique_names(facts, members)
     order = [url for _, url in facts.conf.initial_cluster if url in wanted]
     order += [url for url in wanted if url not in order]

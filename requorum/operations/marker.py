@@ -18,6 +18,7 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline, Marker, id_of, line_of
 from requorum.facts.state.api import Member
+from requorum.runtimes.registry import runtime_of
 
 
 def marker_for(
@@ -61,7 +62,8 @@ def write_marker(
     facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False, foreign: bool = False
 ) -> list[Change]:
     """Record on the host which recovery is in progress, and the host's baseline. The arguments are those of `marker_for`."""
-    return [_write(facts, marker.PATH, marker_for(facts, template, removed=removed, lost=lost, foreign=foreign))]
+    content = marker_for(facts, template, removed=removed, lost=lost, foreign=foreign)
+    return [*runtime_of(facts).save_settings(facts), _write(facts, marker.PATH, content)]
 
 
 def write_force_marker(facts: HostFacts, template: Marker) -> list[Change]:

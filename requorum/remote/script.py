@@ -30,6 +30,9 @@ KILL_SECONDS = 5  # between SIGTERM and SIGKILL
 ARGUMENT_BYTES = 96 * 1024  # Linux refuses a single argument of 128 KiB
 STREAM_BYTES = 8 * 1024 * 1024  # the cap on each stream of a command in a batch
 
+UNLISTED = "# This script stays out of the process list.\n"
+"""For a script that runs an operator's command, which may be a `pkill -f` that matches the script's own text."""
+
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 # etcdctl 3.4 and later refuses an option that is set both as a variable and as a flag. A proxy cannot reach a member
@@ -164,7 +167,7 @@ def wrap(
 
     quiet = "" if stdin or streams else "exec </dev/null; "
     short = line(f"{quiet}{prologue}\n{script}")
-    if len(short.encode()) <= ARGUMENT_BYTES:
+    if len(short.encode()) <= ARGUMENT_BYTES and UNLISTED not in script:
         return short, stdin or b""
     data = script.encode()
     return line(f'{prologue}; rq_script=$(head -c {len(data)}); eval "$rq_script"'), data + (stdin or b"")

@@ -14,6 +14,7 @@ from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
 from requorum.facts.deployment.runtime import MANIFEST
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.advisor import ManualStep, ProgramAdvice, RuntimeAdvisor
+from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.problems import Problem
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 
@@ -55,6 +56,14 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
     def unfence_only(self, facts: HostFacts) -> list[Change]:
         """Remove the fence from a host whose etcd is to remain stopped."""
         return self.unfence(facts)
+
+    def save_settings(self, facts: HostFacts) -> list[Change]:
+        """Save on the host the settings that a later run could not read while etcd is stopped."""
+        return []
+
+    def prepare_join(self, facts: HostFacts, through: HostFacts) -> list[Change]:
+        """Tell a joiner about the cluster of `through`, if `initial-cluster` cannot do that."""
+        return []
 
     def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
         """Keep health checks from killing etcd during a change in which it answers no request."""
@@ -127,6 +136,17 @@ def check_unit_loaded(facts: HostFacts) -> list[Problem]:
             f"container, and for a static pod ({MANIFEST}).",
         )
     ]
+
+
+def check_unit_enabled(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the unit of etcd's supervisor does not start at boot."""
+    state = facts.unit.file_state
+    runtime = facts.unit.runtime
+    if state not in NOT_AT_BOOT:
+        return []
+    unmask = f"systemctl unmask {runtime.short} && " if state.startswith("masked") else ""
+    summary = f"etcd does not start at boot: {runtime.unit} is {state}."
+    return [Problem("not-started-at-boot", facts.name, summary, f"Run:\n  {unmask}systemctl enable {runtime.short}")]
 
 
 def config_not_read(facts: HostFacts) -> Problem:

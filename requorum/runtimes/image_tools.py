@@ -56,7 +56,7 @@ class ExtractTools(Change):
         # The container is never started: etcd's official images have no shell and no cp.
         via_engine = f"""trap '{self.engine} rm -fv {_CONTAINER} > /dev/null 2>&1' EXIT
 {self.engine} rm -fv {_CONTAINER} > /dev/null 2>&1  # left by an interrupted run
-{create} --name {_CONTAINER} {quote(self.image)} etcd > /dev/null || exit 1
+{create} --name {_CONTAINER} "$1" etcd > /dev/null || exit 1
 for name in {names}; do
   for folder in {BIN_DIRECTORIES}; do
     {copy} {_CONTAINER}:/$folder/$name {TOOLS}/$name.part > /dev/null 2>&1 && continue 2
@@ -93,7 +93,7 @@ copy_from_image() {{
   [ {self.engine} != docker ] || ! is_dormant || {{
     dormant=$'\\nDocker is stopped. Start it without starting the unit of etcd, then rerun:\\n  {START_ALONE}'; return 1; }}
   # Time-limited, so that a hanging Docker daemon leaves time for the fallbacks.
-  timeout -k 5 240 bash -c {quote(via_engine)}
+  timeout -k 5 240 bash -c {quote(via_engine)} - "$(image_in_use "$image")"
 }}
 copy_from_crashing() {{  # the same for a crash-looping container; under CRI-O, Docker does not have its image
   local end=$((SECONDS + {CRASH_LOOP_SECONDS}))

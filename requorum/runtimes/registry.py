@@ -14,6 +14,8 @@ RUNTIMES = {
     "service": "requorum.runtimes.systemd:Systemd",
     "container": "requorum.runtimes.container:Container",
     "compose": "requorum.runtimes.compose.runtime:Compose",
+    "data-only": "requorum.runtimes.data_only.runtime:DataOnlyProgram",
+    "data-only-container": "requorum.runtimes.data_only.runtime:DataOnlyContainer",
     "openshift": "requorum.runtimes.static_pod.runtime:StaticPod",
     "kubeadm": "requorum.runtimes.static_pod.kubeadm:KubeadmPod",
 }
@@ -22,6 +24,8 @@ RUNTIMES = {
 
 def runtime_for(detected: RuntimeFacts) -> Runtime:
     kind = detected.profile.name if detected.kind == "static-pod" else detected.kind
+    if kind == "data-only" and detected.image:
+        kind = "data-only-container"
     runtime: Runtime = resolve_name(RUNTIMES[kind])()
     return runtime
 

@@ -129,12 +129,12 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     return problems + check_space(joiner, [*uses, *_moved_wal(joiner)])
 
 
-def check_room_for_bump(survivor: HostFacts) -> list[Problem]:
+def check_room_for_bump(survivor: HostFacts, purpose: str = "a bumped copy of the data") -> list[Problem]:
     """Return why the survivor cannot keep a bumped copy of its data next to the old data and the backups."""
     used = survivor.machine.data_used
     backups = database_bytes(survivor) + (0 if survivor.marker else used)  # an earlier run may have made the first
     copy = 0 if bump_stage(survivor) else used + SEGMENT  # a new copy replaces a staged one
-    uses = [Use("data", copy, "a bumped copy of the data"), Use("backup", backups, "the backups")]
+    uses = [Use("data", copy, purpose), Use("backup", backups, "the backups")]
     problems = [_nested_mount(survivor, path) for path in reversed(survivor.machine.mounted_within)]
     return problems + check_space(survivor, [*uses, *_moved_wal(survivor)])
 

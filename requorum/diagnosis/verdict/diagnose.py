@@ -252,7 +252,7 @@ def _with_means(survey: Survey, means: Means) -> Survey:
 def _diagnose_without_snapshot(hosts: Hosts) -> Diagnosis:
     empty = Selection(settled=tuple(filter(is_empty_control_plane, hosts.reached)))
     if swapping := find_interrupted_swap(reached_hosts(as_fenced(hosts.survey, empty))):  # It only looks emptied.
-        proof = (f"The revision bump on {swapping.name} was interrupted while its data was being replaced.",)
+        proof = (f"The recovery was interrupted while the data on {swapping.name} was being replaced with its copy.",)
         found = _roles_alone(hosts, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
         found = replace(found, assessments=tuple(assess_discarded(replace(empty, kept=History((swapping,))))))
         return found.refused(first_objection((rules.runtime_conflict, rules.unsupported_host), hosts))

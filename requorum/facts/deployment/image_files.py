@@ -59,14 +59,18 @@ with_crio() {{  # reads the layers where they are in the store, as crictl cannot
   layers=$layer/diff${{lower:+:$lower}}
   "$2" "$store/overlay/${{layers//:/:$store/overlay/}}"
 }}
+image_in_use() {{  # prints image $1, or the ID of the image of a container that is only started again: the tag may have moved
+  [ -n "$etcd_engine" ] && timeout -k 1 10 "$etcd_engine" container inspect -f '{{{{.Image}}}}' "$etcd_container" 2>/dev/null |
+    grep . || echo "$1"
+}}
 with_docker() {{  # the same for Docker's overlay2 store; needs `containers.ENGINE`
   local layers
   docker_is_up && layers=$(ask_docker image inspect 2>/dev/null \
-    -f '{{{{with .GraphDriver.Data}}}}{{{{index . "UpperDir"}}}}:{{{{or (index . "LowerDir") ""}}}}{{{{end}}}}' -- "$1") &&
+    -f '{{{{with .GraphDriver.Data}}}}{{{{index . "UpperDir"}}}}:{{{{or (index . "LowerDir") ""}}}}{{{{end}}}}' -- "$(image_in_use "$1")") &&
     [[ $layers == /* ]] && "$2" "${{layers%:}}"
 }}
 with_image() {{  # calls function $2 with the root of image $1: one directory, or its layers from the top, joined by colons
-  [ -z "$etcd_compose_service" ] || {{ with_docker "$@"; return; }}
+  [[ -z $etcd_compose_service && $etcd_engine != docker ]] || {{ with_docker "$@"; return; }}
   [ -n "$1" ] && {{ with_containerd "$@" || with_crio "$@"; }}
 }}
 pull_image() {{  # pulls image $1, unless containerd has it. crictl uses the runtime's mirrors and credentials.

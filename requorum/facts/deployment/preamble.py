@@ -10,6 +10,7 @@ import posixpath
 from collections.abc import Sequence
 
 from requorum.etcd.config.model import EtcdConfig, Launch
+from requorum.etcd.config.observed import FENCE_NAME, START_OUTPUT, ObservedSource
 from requorum.facts.containers.docker import project_of
 from requorum.facts.deployment.runtime import IMAGE_UNITS, TOOLS
 
@@ -62,7 +63,24 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
             "etcd_compose_service": project.service,
             "etcd_compose_directory": project.directory,
         }
+    if conf is not None and isinstance(conf.source, ObservedSource):
+        found |= _launcher(conf.source, conf.data_dir)
     return {name: value for name, value in found.items() if value}
+
+
+def _launcher(source: ObservedSource, data_dir: str) -> dict[str, str]:
+    launcher = source.launcher
+    has_other_log = launcher.engine or launcher.unit
+    return {
+        "etcd_launcher": launcher.kind,
+        "etcd_engine": launcher.engine,
+        "etcd_user": "" if source.launch.image else source.user,
+        "etcd_fence": f"{data_dir}/{FENCE_NAME}",
+        "etcd_log_files": "\n".join(
+            launcher.log_files if has_other_log else dict.fromkeys((*launcher.log_files, START_OUTPUT))
+        ),
+        "etcd_definition_files": "\n".join(launcher.files),
+    }
 
 
 def _programs(launch: Launch | None, bin_dir: str) -> dict[str, str]:

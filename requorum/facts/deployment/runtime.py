@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
+from requorum.bundle import shell_script
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 from requorum.etcd.config.manifest import UNFORCE_SED
 from requorum.facts.containers import docker as containers
@@ -15,7 +16,7 @@ from requorum.facts.containers.compose_state import ComposeState
 from requorum.facts.containers.pod_profile import KUBEADM, OPENSHIFT, PodProfile
 from requorum.facts.deployment.config_files import location
 
-Kind = Literal["service", "container", "compose", "static-pod"]
+Kind = Literal["service", "container", "compose", "static-pod", "data-only"]
 
 SERVICE = "etcd.service"
 CONTAINER = "etcd_container.service"
@@ -56,6 +57,7 @@ FIND = f"""
 find_runtime() {{  # sets kind, unit, profile and the pod_* paths, without starting a process
   local folder text=
   kind=service unit=$etcd_unit {_use_profile(OPENSHIFT)}
+  [ -z "$etcd_launcher" ] || {{ kind=data-only; return; }}
   [ "$unit" != {containers.DOCKER} ] || {{ kind=compose; return; }}
   case $unit in ''|{CONTAINER}|{"|".join(NODE_UNITS)}) unit={SERVICE};; esac
   if [ -f {MANIFEST} ] || [ -f {PARKED} ] || [ -f {ASIDE} ]; then
@@ -74,11 +76,16 @@ find_runtime() {{  # sets kind, unit, profile and the pod_* paths, without start
     [ ! -f $folder/systemd/system/{CONTAINER} ] || {{ kind=container unit={CONTAINER}; }}
   done
 }}
+show_unit() {{  # `systemctl show` for etcd's unit. A launcher's unit does not describe etcd, so only the user is printed then.
+  if [ $kind != data-only ]; then systemctl show "$unit" "$@"
+  elif [ -n "$etcd_user" ]; then printf '%s\\n' "User=$etcd_user" LoadState=loaded
+  fi
+}}
 unit_reports_readiness() {{ [ $kind = service ]; }}
 has_own_unit() {{ [[ $kind = service || $kind = container ]]; }}
 is_run_by_kubelet() {{ [ $kind = static-pod ]; }}
 implies_control_plane() {{ [ $profile = kubeadm ]; }}
-has_inspectable_image() {{ [[ $profile = kubeadm || $kind = compose ]]; }}  # its files or its tag tell the version
+has_inspectable_image() {{ [[ $profile = kubeadm || $kind = compose || $etcd_engine = docker ]]; }}  # it tells the version
 """
 """Shell: `find_runtime` sets `kind` and `unit`. For a static pod, the unit is the node service; for Compose, Docker's.
 
@@ -155,7 +162,7 @@ the etcd that the member runs.
 
 ETCD = f"""
 of_image() {{  # after find_runtime; $1: ExecStart
-  [ $kind != service ] || [[ -n $etcd_image || $1 =~ (docker|podman)' 'run' ' ]]
+  [[ $kind != service && $kind != data-only ]] || [[ -n $etcd_image || $1 =~ (docker|podman)' 'run' ' ]]
 }}
 extracted_is_current() {{  # succeeds if the extracted etcd is from the currently configured image; $1: ExecStart
   local of at text="$1 $etcd_image" separators=$'["\\',{{}}[:space:]]'
@@ -170,7 +177,7 @@ extracted_is_current() {{  # succeeds if the extracted etcd is from the currentl
 etcd_binary() {{  # prints the path of the etcd that the next start runs; optional $1: the unit's ExecStart
   local kind unit profile pod_dir pod_manifest pod_parked pod_aside path shown=$1
   find_runtime
-  [ $# -gt 0 ] || shown=$(systemctl show "$unit" -p ExecStart 2>/dev/null)
+  [ $# -gt 0 ] || shown=$(show_unit -p ExecStart 2>/dev/null)
   if of_image "$shown"; then  # the host may have installed another etcd just for its etcdctl
     if extracted_is_current "$shown"; then echo {TOOLS}/etcd; else beside_etcd etcd apart; fi
     return
@@ -204,6 +211,7 @@ KUBEADM_LOG_COMMAND = f"tail -n 50 {POD_LOGS}/*.log"
 LOG = (
     FIND
     + containers.ENGINE
+    + shell_script("facts/deployment/launcher_log.sh")
     + f"""
 pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
   local files id
@@ -219,6 +227,7 @@ pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
 timed_log() {{  # prints the last $1 lines, each after its time
   find_runtime
   case $kind-$profile in
+    data-only-*) launcher_log "$1";;
     compose-*) service_log --timestamps --tail "$1";;
     static-pod-kubeadm) pod_log "$1";;
     static-pod-*) timeout -k 1 5 master-logs etcd etcd --timestamps --tail "$1" 2>&1;;
@@ -233,6 +242,7 @@ last_logged() {{  # prints the newest of the last $1 lines that matches $2, afte
 etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
   find_runtime
   case $kind-$profile in
+    data-only-*) launcher_log "$1" | cut -d ' ' -f 2-;;
     compose-*) service_log --tail "$1";;
     static-pod-kubeadm) pod_log "$1" | sed -E 's/^[0-9]{{4}}-[^ ]+ //';;
     static-pod-*) timeout -k 1 5 master-logs etcd etcd --tail "$1" 2>&1;;
@@ -273,10 +283,14 @@ class RuntimeFacts:
     """The installer of the static pod. It has no meaning for the other kinds."""
     compose: ComposeState = field(default_factory=ComposeState)
     """What may start a Compose service. It has no meaning for the other kinds."""
+    data_fence: str = ""
+    """The path of the fence, if it is a file in the data directory."""
+    is_supervisor_up: bool = True
+    """False if etcd is started through Docker or supervisord without a definition, and that is not running."""
 
     @property
     def uses_image(self) -> bool:
-        return self.kind != "service"
+        return bool(self.image) or self.kind not in ("service", "data-only")
 
     @property
     def over_fence(self) -> bool:
@@ -294,7 +308,9 @@ class RuntimeFacts:
 
     @property
     def fence(self) -> str:
-        """The path of Requorum's fence: a persistent drop-in, the parked manifest, or the saved restart policy."""
+        """The path of Requorum's fence: a persistent drop-in, the parked manifest, or a file of its own."""
+        if self.data_fence:
+            return self.data_fence
         if self.kind == "compose":
             return containers.FENCE
         if self.kind == "static-pod":

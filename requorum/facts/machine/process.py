@@ -54,9 +54,18 @@ etcd keeps using its open files after their directory was deleted, moved, replac
 
 _IS_OWN = (
     """
+is_exiting_at_fence() {  # succeeds if a supervisor has just started process $1 on a fenced data directory
+  local fd stat up
+  [ -f "$etcd_fence" ] || return 1
+  for fd in "$1"/fd/*; do [ ! "$fd" -ef "$etcd_data_dir/member/snap/db" ] || return 1; done
+  { read -r stat < "$1/stat" && read -r up _ < /proc/uptime; } 2>/dev/null || return 0
+  read -ra stat <<< "${stat##*) }"
+  [[ ${stat[0]} == Z ]] || ((${up%.*} - stat[19] / 100 < 5))
+}
 is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and not that of another cluster's unit or pod
   local name groups unit
   { read -r name < "$1/comm"; } 2>/dev/null && [[ $name == etcd || $name == "${etcd_comm:-etcd}" ]] || return 1
+  ! is_exiting_at_fence "$1" || return 1
   [ -z "$etcd_neighbours" ] || { read -rd '' groups < "$1/cgroup"; } 2>/dev/null
   for unit in $etcd_neighbours; do [[ $groups$'\\n' != */"$unit"[/$'\\n']* ]] || return 1; done
 """

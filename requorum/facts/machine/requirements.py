@@ -72,7 +72,7 @@ use_of() {  # prints whether directory $1 contains anything but the way to etcd'
 print_denied() {
   local name value uid gid groups at; local -A property=() seen=()
   while IFS== read -r name value; do property[${name:-none}]=$value; done \
-    < <(systemctl show "$unit" -p Group -p SupplementaryGroups -p DynamicUser)
+    < <(show_unit -p Group -p SupplementaryGroups -p DynamicUser)
   [ "${property[DynamicUser]}" != yes ] || return 0  # systemd creates the user at each start, and gives it the directory
   if uid=$(id -u -- "$user" 2>/dev/null); then gid=$(id -g -- "$user") groups=$(id -G -- "$user")
   elif [[ $user != *[!0-9]* ]]; then uid=$user gid=$user groups=$user

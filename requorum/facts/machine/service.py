@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
+from requorum.bundle import shell_script
 from requorum.etcd.config.docker import parse_run
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker
@@ -132,8 +133,9 @@ systemctl show-environment |
 """
     + pod_facts.FUNCTION
     + compose_state.FUNCTION
+    + shell_script("facts/machine/launcher_state.sh")
     + """
-case $kind in static-pod) static_pod;; compose) compose_service;; *) units;; esac
+case $kind in static-pod) static_pod;; compose) compose_service;; data-only) launcher_state; exit 0;; *) units;; esac
 [ $kind = service ] || other_units
 [ -z "$in_conf" ] || echo OurForce=yes
 true
@@ -149,7 +151,7 @@ _RECORDED = frozenset({
     "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "FragmentPath", "DropInPaths", "User",
     "EnvironmentFile", "EnvironmentFiles", "BindPaths", "Runtime", "Forces", "ConfigFile", "Overrides", "Beside", "Astray",
     "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing", "Image", "Container", "Profile",
-    *compose_state.KEYS,
+    "Fence", "Supervisor", *compose_state.KEYS,
 })  # fmt: skip
 """The lines that contain only states and paths. The others contain a command line or a manifest."""
 
@@ -225,6 +227,8 @@ class Unit:
     @property
     def fence_active(self) -> bool:
         """Whether the fence is in effect: systemd has loaded it, and no force drop-in overrides it."""
+        if self.runtime.data_fence:
+            return self.fenced
         voided = not {self.runtime.force, self.runtime.guard}.isdisjoint(self.drop_ins)
         return self.runtime.fence == self.runtime.manifest or (self.runtime.fence in self.drop_ins and not voided)
 
@@ -357,6 +361,8 @@ def _runtime(output: str) -> RuntimeFacts:
         manifest_missing="Astray=yes" in output.splitlines(),
         profile=KUBEADM if KUBEADM.name in _values_of(output, "Profile") else OPENSHIFT,
         compose=compose_state.parse(output) if kind == "compose" else _SERVICE.compose,
+        data_fence="".join(_values_of(output, "Fence")),
+        is_supervisor_up=not _values_of(output, "Supervisor"),
     )
 
 

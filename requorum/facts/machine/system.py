@@ -94,7 +94,7 @@ VERSIONS_COMMAND = (
     + LOG
     + TOOL
     + ETCD
-    + "find_runtime\nshown=$'\\n'$(systemctl show \"$unit\" -p ExecStart)\n"
+    + "find_runtime\nshown=$'\\n'$(show_unit -p ExecStart)\n"
     + _VERSIONS
 )
 """The command whose output `parse_versions` reads."""
@@ -159,7 +159,7 @@ echo "hostname=$name"
 echo "machine=$machine"
 echo "boot=$boot"
 echo "clock=$(date +%s.%N)"
-shown=$'\n'$(systemctl show "$unit" -p ExecStart -p User -p LoadState)
+shown=$'\n'$(show_unit -p ExecStart -p User -p LoadState)
 user=
 [[ $shown != *$'\n'User=* ]] || { user=${shown#*$'\n'User=}; user=${user%%$'\n'*}; }
 echo "ports=$(other_ports)"
@@ -180,7 +180,7 @@ echo "data_used=$used"
 [ -d "${data:-$root}" ] && echo data_there=yes || echo data_there=
 shopt -s nullglob dotglob
 entries= aside= wal_entries= segments=("$wal"/*wal)
-[ -z "$data" ] || for path in "$data"/*; do entries+=${path##*/}/; done
+[ -z "$data" ] || for path in "$data"/*; do [ "$path" = "$etcd_fence" ] || entries+=${path##*/}/; done
 [ -z "$data" ] || for path in "$data"/$aside_prefix*/{,log/}[0-9]*; do
   path=${path#"$data"/$aside_prefix}; aside+=${path%/*}//
 done

@@ -87,7 +87,7 @@ COMMAND = (
     + FIND
     + f"find_runtime\nvariables='{' '.join(_VARIABLES)}'\n"
     + r"""
-user=$(systemctl show "$unit" -p User | cut -d= -f2)
+user=$(show_unit -p User | sed -n 's/^User=//p')
 paths=()
 for variable in $variables; do value=${variable,,}; paths+=("${!value}"); done
 # Prints each readable path, and "closed DIRECTORY" for a directory above it that the user cannot enter.

@@ -39,6 +39,11 @@ find_runtime
 state() {{  # reduces the JSON description of a container to one line without its settings
   grep -oiE '"(StartedAt|FinishedAt|ExitCode|OOMKilled|Reason|Memory)": *"?[^",}}]*' | tr -d '" ' | xargs -r echo state
 }}
+container_id() {{
+  if [ -z "$etcd_launcher" ]; then service_ids | head -n 1
+  elif [ "$etcd_engine" = docker ]; then echo "$etcd_container"
+  fi
+}}
 journal() {{ timeout -k 1 5 journalctl -u "$unit" -n 3000 --no-pager --all "$@"; }}
 export TZ=UTC LC_ALL=C
 shown= log=
@@ -59,7 +64,7 @@ elif is_run_by_kubelet; then
     {{ cat /var/lib/containerd/io.containerd.grpc.v1.cri/containers/"$id"/status || timeout -k 1 3 crictl inspect "$id" ||
       {{ docker_is_up && ask_docker container inspect "$id"; }}; }} | state
   done
-elif docker_is_up && id=$(service_ids | head -n 1) && [ -n "$id" ]; then
+elif docker_is_up && id=$(container_id) && [ -n "$id" ]; then
   ask_docker container inspect "$id" | state
   ask_docker events --since 1 --until "$(date +%s.%N)" -f container="$id" -f event=start -f event=die -f event=oom -f event=kill |
     sed -E 's/^([^ ]+) container ([a-z]+) (.*[( ](exitCode=[0-9]+))?.*/\1 - engine: \2 \4/'
@@ -68,7 +73,7 @@ fi 2>/dev/null
     grep -aE -B 3 ' systemd\[1\]: |{FATAL}|{_LOADED}|{NO_FILES}|(^| )[Uu]sage(:|$| of)' | tail -n 800 | cut -c 1-800
   timeout -k 1 3 journalctl -k -n 3000 --no-pager -o short-iso | grep -E "Killed process [0-9]+ \(${{etcd_comm:-etcd}}\)"
   mapfile -t files < <(grep -oE '/[^ ;"]+' <<< "$shown"; type -P etcd; printf '%s\n' "$etcd_config_files" "$etcd_path" \
-    {" ".join(f'"${variable_of(name)}"' for name in TLS_FILES)} $pod_manifest /etc/group {_RELOADED})
+    "$etcd_definition_files" {" ".join(f'"${variable_of(name)}"' for name in TLS_FILES)} $pod_manifest /etc/group {_RELOADED})
   for at in "${{files[@]}}"; do
     [[ ! -f $at && $at != {_RELOADED} ]] || {{ stat -c 'file %.6Z %n' "$at"; stat -Lc 'file %.6Z %n' "$at"; }}
   done

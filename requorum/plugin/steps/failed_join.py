@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from requorum import operations
+from requorum.changes import Change
 from requorum.changes.executor import Executor
 from requorum.diagnosis.preflight.capacity import seconds_to_load
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
@@ -11,9 +14,14 @@ from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note
 from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until_writable
 
+ForceCopy = Callable[[], list[Change]]
 
-def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
-    """Undo a failed join so that the cluster accepts writes, keeping the joiner's data. Return what was done."""
+
+def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor, force_copy: ForceCopy | None = None) -> str:
+    """Undo a failed join so that the cluster accepts writes, keeping the joiner's data. Return what was done.
+
+    `force_copy` returns the changes that force a survivor whose settings cannot be edited.
+    """
     survivor = cluster.survivor
     if becomes_true(survivor.is_healthy, timeout=30):
         removal = operations.membership.remove_joiner(survivor.read_facts("members"), survivor.surveyed, etcd.surveyed)
@@ -25,7 +33,7 @@ def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> st
         if becomes_true(survivor.is_healthy, timeout=15):
             executor.apply(removal)
             return _finish_removal(etcd, cluster, executor)
-    return _force_again(etcd, cluster, executor)
+    return _force_again(etcd, cluster, executor, force_copy)
 
 
 def _finish_removal(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
@@ -38,7 +46,7 @@ def _finish_removal(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> s
     return f"{survivor.name} accepts writes. {_describe_removal(etcd, fence_error)}"
 
 
-def _force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
+def _force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor, force_copy: ForceCopy | None) -> str:
     """Force a new cluster once more, because one of two voters is down. A recovery does this at most once.
 
     Nothing is lost: with two voters, every acknowledged write is in the WAL of both.
@@ -55,7 +63,10 @@ def _force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
     expected = cluster.expected_state(data)
     executor.apply(operations.etcd.commit_wal(facts, data, backup, whole=cluster.keeps_tail, proof=expected))
     require(cluster.check_survivor_data())
-    executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit", "conf"), seconds_to_load(facts)))
+    if force_copy and not facts.advisor.edits_settings:
+        executor.apply(force_copy())
+    else:
+        executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit", "conf"), seconds_to_load(facts)))
     wait_for(survivor.voter_names, [facts.conf.name], timeout=60)
     executor.apply(operations.membership.remove_all_but_itself(survivor.read_facts("api")))
     executor.apply(operations.etcd.restart_without_force(survivor.read_facts("process"), seconds_to_load(facts)))

@@ -235,7 +235,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
             Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", finish_advice())
         ]
     if is_swapping(survivor):
-        return _too_late(marker.survivor, "The data is being replaced with a forced and bumped copy.")
+        return _too_late(marker.survivor, "The data is being replaced with a forced copy.")
     if survivor.forced_by_marker and len(marker.members) == 1:  # A forced start does not change such a member list.
         return _too_late(marker.survivor, "The forced start has begun, and etcd may have new writes.")
     reached = reached_hosts(survey)

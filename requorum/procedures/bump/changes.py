@@ -35,8 +35,12 @@ _COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compa
 _TAKE_SNAPSHOT = "--snapshot-count 1"
 """After a Raft snapshot, a new member receives the database. If it replayed the whole WAL, it would never see the bump."""
 
-
 _FORCE = "--force-new-cluster"
+
+_IS_ALONE = """members=$(request member list) || return 1
+voters=$(($(grep -o '"ID":' <<< "$members" | wc -l) - $(grep -o '"isLearner":true' <<< "$members" | wc -l)))
+[ $voters = 1 ] || { echo "it lists $voters voters" >&2; return 1; }"""
+"""Succeeds once the forced etcd is the only voter. It reads no key, which a CORRUPT alarm would prevent."""
 
 
 @dataclass(frozen=True)
@@ -62,7 +66,8 @@ class StageBump(Change):
     """The staging directory's path, without the stage."""
     scratch: str
     """The sandbox directory."""
-    record: DatabaseBump
+    record: DatabaseBump | None
+    """None if the copy is only forced."""
     name: str
     client_urls: tuple[str, ...]
     version: str
@@ -76,6 +81,8 @@ class StageBump(Change):
     """The file that receives the `ForcedCopy`. An earlier one describes another copy, so it is removed even without `force`."""
 
     def describe(self) -> str:
+        if self.record is None:
+            return f"copy the data to {quote(self._path(Stage.STAGED))}; run a sandbox etcd with {_FORCE} on the copy"
         force = f"run a sandbox etcd with {_FORCE} on the copy; " if self.force else ""
         return (
             f"copy the data to {quote(self._path(Stage.STAGED))}; {force}"
@@ -104,6 +111,9 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
     def do(self, shell: Shell) -> bool:
         """Stage the bumped data. Raises ChangeFailedError if the copy cannot be edited, or etcd does not serve it."""
         self._run(shell, "copy the data to the staging directory", self.act())
+        if self.record is None:
+            self._force_copy(shell)
+            return True
         force = self.force
         flags = _FORCE if force else ""
         try:
@@ -119,7 +129,7 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
         parts = [
             _require_flushed(db),
             _write_marks(marks, revision),
-            self._in_sandbox(db, _verify(revision), f"{_TAKE_SNAPSHOT} {flags}"),
+            self._query_copy(db, _verify(revision), f"{_TAKE_SNAPSHOT} {flags}"),
             _save_report(self.report, force, base, db.revision, revision) if force else "",
             finish_staging(self.user),
         ]
@@ -130,10 +140,14 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
         facts = replace(facts, api=api_from_data(facts, alone=True)) if self.force else facts
         return at_stage(facts, self.staging, Stage.STAGED)
 
+    def _force_copy(self, shell: Shell) -> None:
+        script = f"{self._in_sandbox(_IS_ALONE, _FORCE)}\n{finish_staging(self.user)}"
+        self._run(shell, "force a new cluster on the copy", script)
+
     def _prepare_copy(self, shell: Shell, db: Db, base: int, flags: str) -> tuple[Db, tuple[int, ...]]:
         """Let etcd apply the copy's WAL and record a compaction, and read the copy again. Raises DataError."""
         query = _describe_writes(base, hashes=self.force.hashes) if self.force else _COMPACT
-        script = f'{self._in_sandbox(db, query, flags)}\ncp "$scratch/answer" "$part/report"'
+        script = f'{self._query_copy(db, query, flags)}\ncp "$scratch/answer" "$part/report"'
         self._run(shell, "apply the WAL to the copy, and record a compaction", script)
         result, marks = self._read_copy(shell)
         if not marks:
@@ -156,13 +170,15 @@ mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} && : > "$part/report" || ret
         if result.exit != 0:
             raise sandbox.failure(describe_failure(result))
 
-    def _in_sandbox(self, db: Db, query: str, flags: str = "") -> str:
+    def _query_copy(self, db: Db, query: str, flags: str) -> str:
+        return self._in_sandbox(f"read_revision || return 1\n{query}", flags, has_auth=db.auth_enabled)
+
+    def _in_sandbox(self, query: str, flags: str, *, has_auth: bool = False) -> str:
         """Return shell code that runs etcd on the copy until a query has succeeded. The default quota must not apply."""
-        needs_login = db.auth_enabled or (self.force is not None and self.force.needs_login)
+        needs_login = has_auth or (self.force is not None and self.force.needs_login)
         tls_if = '[ -z "$etcd_login" ]' if needs_login else "false"
         return f"""{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
 ask() {{{sandbox.CONNECT}
-read_revision || return 1
 {query}
 }}
 {sandbox.prepare(quote(self.scratch), quote(f"{self.snap_dir}/db"), self.version, self.loading)}

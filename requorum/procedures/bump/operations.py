@@ -1,13 +1,13 @@
-"""Bump the revision of the survivor on a copy of its data. `facts.bump` describes the stages."""
+"""Force the survivor, or bump its revision, on a copy of its data. `facts.bump` describes the stages."""
 
 from __future__ import annotations
 
 from requorum.changes import Change
 from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
-from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
+from requorum.facts.bump import Purpose, aside_id, bump_stage, is_swapping, staged_purpose, staging_id
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
-from requorum.facts.restore import Stage, staging_directory
+from requorum.facts.restore import Stage, stage_of, staging_directory
 from requorum.operations.etcd import move_data_aside
 from requorum.procedures.bump.changes import Force, StageBump
 from requorum.procedures.restore.changes import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
@@ -19,9 +19,9 @@ _SANDBOX = "/var/lib/requorum/bump-sandbox"
 
 
 def stage(
-    facts: HostFacts, recovery: str, bump: DatabaseBump | Restore, force: Force | None = None, report: str = ""
+    facts: HostFacts, recovery: str, bump: DatabaseBump | Restore | None, force: Force | None = None, report: str = ""
 ) -> list[Change]:
-    """Put a bumped copy of the stopped member's data into the staging directory. The member's data is only read."""
+    """Put a bumped or forced copy of the stopped member's data into the staging directory. The member's data is only read."""
     if isinstance(bump, Restore):
         return _stage_restore(facts, recovery, bump)
     return [
@@ -29,7 +29,7 @@ def stage(
             facts.name,
             snap_dir=facts.conf.snap_dir,
             wal_dir=facts.conf.wal_dir,
-            staging=_staging(facts, recovery),
+            staging=_staging(facts, recovery, "bump" if bump else "force"),
             scratch=_SANDBOX,
             record=bump,
             name=facts.conf.name,
@@ -41,6 +41,17 @@ def stage(
             report=report,
         )
     ]
+
+
+def stage_forced(facts: HostFacts, recovery: str, *, needs_login: bool) -> list[Change]:
+    """Fence the stopped member, and stage a copy of its data that is forced without a bump."""
+    force = Force(backup="", needs_login=needs_login, has_unapplied_writes=True, hashes=False)
+    return [*runtime_of(facts).fence(facts), *discard_unused(facts), *stage(facts, recovery, None, force)]
+
+
+def start_on_forced(facts: HostFacts, recovery: str) -> list[Change]:
+    """Replace the data with the result of `stage_forced`, and start etcd."""
+    return [*swap(facts, recovery, "force"), *start(facts)]
 
 
 def _stage_restore(facts: HostFacts, recovery: str, bump: Restore) -> list[Change]:
@@ -68,10 +79,11 @@ def staged_snap_dir(facts: HostFacts, recovery: str) -> str:
     return f"{_staging(facts, recovery)}.{Stage.STAGED.value}/member/snap"
 
 
-def swap(facts: HostFacts, recovery: str) -> list[Change]:
+def swap(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> list[Change]:
     """Move the old data aside, and put the staged data in its place."""
-    staging = _staging(facts, recovery)
-    aside = [] if bump_stage(facts) is Stage.INSTALLED else move_data_aside(facts, aside_id(recovery))
+    staging = _staging(facts, recovery, purpose)
+    is_installed = stage_of(facts, staging_id(recovery, purpose)) is Stage.INSTALLED
+    aside = [] if is_installed else move_data_aside(facts, aside_id(recovery, purpose))
     return [*aside, InstallRestored(facts.name, staging, separate_wal_dir(facts)), RemoveStaging(facts.name, staging)]
 
 
@@ -81,21 +93,22 @@ def settle(facts: HostFacts) -> list[Change]:
     if facts.marker is None or found is None:
         return []
     recovery = facts.marker.recovery
+    purpose = staged_purpose(facts)
     if is_swapping(facts):
-        return [*runtime_of(facts).fence(facts), *swap(facts, recovery)]
+        return [*runtime_of(facts).fence(facts), *swap(facts, recovery, purpose)]
     removal = RemoveStaging if found is Stage.INSTALLED else DiscardRestored
-    return [removal(facts.name, _staging(facts, recovery))]
+    return [removal(facts.name, _staging(facts, recovery, purpose))]
 
 
-def discard(facts: HostFacts, recovery: str) -> list[Change]:
+def discard(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> list[Change]:
     """Discard what was staged. Call this only before `swap`."""
-    return [DiscardRestored(facts.name, _staging(facts, recovery))]
+    return [DiscardRestored(facts.name, _staging(facts, recovery, purpose))]
 
 
 def discard_unused(facts: HostFacts) -> list[Change]:
     """Discard a copy that an earlier run has staged, if its swap never began."""
     is_unused = bump_stage(facts) in (Stage.PARTIAL, Stage.STAGED) and not is_swapping(facts)
-    return discard(facts, facts.marker.recovery) if facts.marker and is_unused else []
+    return discard(facts, facts.marker.recovery, staged_purpose(facts)) if facts.marker and is_unused else []
 
 
 def cancel(facts: HostFacts, recovery: str) -> list[Change]:
@@ -109,5 +122,5 @@ def start(facts: HostFacts) -> list[Change]:
     return [*runtime.unfence(facts), *runtime.start(facts, seconds_to_load(facts))]
 
 
-def _staging(facts: HostFacts, recovery: str) -> str:
-    return staging_directory(facts, staging_id(recovery))
+def _staging(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> str:
+    return staging_directory(facts, staging_id(recovery, purpose))

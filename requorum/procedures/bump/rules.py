@@ -9,7 +9,7 @@ from functools import partial
 from requorum.diagnosis.bump import BumpPlan, can_bump_in_database, find_absent_quorum
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.preflight.capacity import check_room_for_bump
-from requorum.diagnosis.preflight.requirements import restore_tool_version
+from requorum.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.diagnosis.verdict.members import classify, classify_outage
@@ -27,6 +27,7 @@ from requorum.facts.bump import (
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore, RestoredMember
 from requorum.inventory import Inventory
+from requorum.problems import Problem
 from requorum.procedures.bump.facts import KeySearch
 
 
@@ -39,7 +40,17 @@ def add_forced_bump(run: Run) -> Diagnosis:
     if found.rollback or found.restore or found.verdict is Verdict.UNDELETE:
         return found
     decision, record = _decide(run)
-    return found.with_plan(BumpPlan(decision, record)).refused(decision.problems if decision else ())
+    problems = decision.problems if decision else ()
+    return found.with_plan(BumpPlan(decision, record)).refused(problems or _check_copy_can_be_forced(run))
+
+
+def _check_copy_can_be_forced(run: Run) -> list[Problem]:
+    """A survivor whose settings stay as they are is forced on a copy, with or without a bump."""
+    diagnosis = run.current_diagnosis
+    survivor = run.reached.get(diagnosis.survivor)
+    if survivor is None or survivor.advisor.edits_settings or diagnosis.verdict is not Verdict.LOST:
+        return []
+    return [*check_sandbox(survivor, "forces the copy"), *check_room_for_bump(survivor, "a forced copy of the data")]
 
 
 def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:

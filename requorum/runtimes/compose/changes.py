@@ -7,13 +7,13 @@ it was created with, so every start creates a new one. Compose hands anonymous v
 from __future__ import annotations
 
 import posixpath
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import yaml
 
 from requorum.changes.base import Change, quote
 from requorum.changes.files import AssembleFile, WriteFile, atomic_write
-from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started
+from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.changes.start_log import FAILURES, WATCH_LOG
 from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.compose.project import Project
@@ -79,13 +79,6 @@ def _define_recreate(project: Project) -> str:
 """
 
 
-def _with_file(facts: HostFacts, path: str, *, present: bool) -> HostFacts:
-    """Return the simulated facts once the fence or the force is, or is no longer, in effect."""
-    unit = facts.unit.without_file(path)
-    others = tuple(one for one in unit.drop_ins if one != path)
-    return replace(facts, unit=replace(unit, drop_ins=(*others, path) if present else others))
-
-
 @dataclass(frozen=True)
 class StopService(StopEtcd):
     """Stop the service's container, and wait until no etcd process is left."""
@@ -129,7 +122,7 @@ set_policy no || return 1
 for id in $(service_ids); do sync "$(docker_root)/containers/$id" 2>/dev/null || sync; done  # against a power loss"""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _with_file(facts, FENCE, present=True)
+        return with_own_file(facts, FENCE, present=True)
 
 
 @dataclass(frozen=True)
@@ -153,7 +146,7 @@ class UnfenceService(Change):
 rm -f {FENCE} && sync {posixpath.dirname(FENCE)}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _with_file(facts, FENCE, present=False)
+        return with_own_file(facts, FENCE, present=False)
 
 
 @dataclass(frozen=True)
@@ -161,7 +154,7 @@ class WriteForce(WriteFile):
     """Write the Compose file with which the next start forces a new cluster."""
 
     def after(self, facts: Facts) -> Facts:
-        return _with_file(facts, FORCE, present=True) if isinstance(facts, HostFacts) else facts
+        return with_own_file(facts, FORCE, present=True) if isinstance(facts, HostFacts) else facts
 
 
 @dataclass(frozen=True)
@@ -187,7 +180,7 @@ holds || {{ recreate --no-start && {{ [ ! -e {FENCE} ] || set_policy no; }}; }}"
         return _CREATE_SECONDS
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _with_file(facts, FORCE, present=False)
+        return with_own_file(facts, FORCE, present=False)
 
 
 @dataclass(frozen=True)

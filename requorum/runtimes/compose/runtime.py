@@ -17,12 +17,12 @@ from requorum.facts.containers.docker import DOCKER, FORCE
 from requorum.facts.deployment.compose_settings import not_applied
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.machine.advisor import ManualStep
-from requorum.facts.machine.service import NOT_AT_BOOT
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 from requorum.runtimes.base import (
     Runtime,
     check_no_conflicts,
+    check_unit_enabled,
     format_steps,
     kill_if_hung,
     numeric_user,
@@ -136,12 +136,7 @@ class Compose(Runtime):
         return check_no_conflicts(facts)
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:
-        state = facts.unit.file_state
-        if state not in NOT_AT_BOOT:
-            return []
-        unmask = "systemctl unmask docker && " if state.startswith("masked") else ""
-        summary = f"etcd does not start at boot: {DOCKER} is {state}."
-        return [Problem("not-started-at-boot", facts.name, summary, f"Run:\n  {unmask}systemctl enable docker")]
+        return check_unit_enabled(facts)
 
     def boot_note(self, facts: HostFacts) -> str:
         state = facts.unit.runtime.compose

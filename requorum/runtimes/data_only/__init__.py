@@ -1,0 +1,1 @@
+"""A runtime that changes only data, for any etcd that can be stopped and started."""

@@ -1,0 +1,151 @@
+"""Fence, stop and start a member without editing its definition.
+
+Invariant: while the fence exists, no new etcd opens the data. etcd lists its data directory before it opens a port or a
+file. If it finds `proxy` next to `member`, it exits. If it finds only `proxy`, it tries to be a v2 proxy, which fails
+because that is a plain file. So the fence holds whoever starts etcd, and also while the data is being replaced.
+"""
+
+from __future__ import annotations
+
+import base64
+import io
+import shlex
+from dataclasses import dataclass, field
+
+from requorum.bundle import shell_script
+from requorum.changes.base import LABELLED, Change, quote
+from requorum.changes.data_dir import MOVE_FUNCTIONS
+from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
+from requorum.changes.start_log import WATCH_LOG
+from requorum.etcd.config.observed import START_OUTPUT
+from requorum.etcd.storage.wal import sandbox_log
+from requorum.facts.host import HostFacts
+from requorum.facts.machine.process import IS_RUNNING, ONLY_OPEN
+from requorum.remote.script import UNLISTED
+
+_FUNCTIONS = UNLISTED + IS_RUNNING + ONLY_OPEN + CLOSE_STALLED + shell_script("runtimes/data_only/launcher.sh")
+_NOTICE = "Requorum keeps etcd from starting with this file, and removes it when this member may run again."
+_SEGMENT_BYTES = 64_000_000
+"""What etcd preallocates. A shorter segment would look truncated."""
+
+
+@dataclass(frozen=True)
+class PlaceFence(Change):
+    path: str
+
+    def describe(self) -> str:
+        return f"touch {quote(self.path)} (etcd exits at its start while this file exists)"
+
+    def test(self) -> str:
+        return f"[ -f {quote(self.path)} ]"
+
+    def act(self) -> str:
+        return f"""{_FUNCTIONS}fence={quote(self.path)}
+rm -f "$stopped_note"
+(set -o noclobber; echo {quote(_NOTICE)} > "$fence")  # On a full disk, an empty file is enough.
+[ -f "$fence" ] && sync "$fence" "${{fence%/*}}\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return with_own_file(facts, self.path, present=True)
+
+
+@dataclass(frozen=True)
+class RemoveFence(Change):
+    path: str
+
+    def describe(self) -> str:
+        return f"rm {quote(self.path)}"
+
+    def test(self) -> str:
+        return f"[ ! -f {quote(self.path)} ]"
+
+    def act(self) -> str:
+        return f"{_FUNCTIONS}remove_fence"
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return with_own_file(facts, self.path, present=False)
+
+
+@dataclass(frozen=True)
+class StopLauncher(StopEtcd):
+    """Run the stop command on a fenced host, and wait until etcd has exited."""
+
+    command: str = field(kw_only=True)
+
+    def describe(self) -> str:
+        return self.command
+
+    def test(self) -> str:
+        return f"{_FUNCTIONS}is_stopped"
+
+    def act(self) -> str:
+        return f"stop_member {quote(self.command)} {int(self.patience)} {int(self.seconds)}"
+
+
+@dataclass(frozen=True)
+class StartLauncher(Start):
+    """Remove the fence, run the start command, and wait until an etcd runs on the member's data."""
+
+    command: str
+    stop_command: str
+    patience: float = 60
+    serves: bool = True
+    """Also wait until etcd has a leader."""
+
+    def describe(self) -> str:
+        return self.command
+
+    def test(self) -> str:
+        is_running = f'{_FUNCTIONS}{SERVES}[ ! -f "$etcd_fence" ] && runs_on_own_data'
+        return f"{is_running} && serves" if self.serves else is_running
+
+    def act(self) -> str:
+        seconds = int(self.patience)
+        arguments = shlex.join([self.command, self.stop_command, START_OUTPUT])
+        return f"""{self.define_is_receiving()}{WATCH_LOG}launch_member {arguments} || return 1
+end=$((SECONDS + {seconds}))
+is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
+{self.exit_if_stalled()}until holds; do
+  if keeps_failing || is_late; then show_failure; explain_start {arguments}; return 1; fi
+  sleep 0.1
+done"""
+
+    @property
+    def seconds(self) -> float:
+        return self.patience * self.periods
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        facts = with_own_file(facts, facts.unit.runtime.fence, present=False)
+        return started(facts) if self.serves else facts
+
+
+@dataclass(frozen=True)
+class WriteFirstWal(Change):
+    """Give a fenced joiner a WAL that has only its IDs. With a WAL, etcd ignores its bootstrap settings."""
+
+    data_dir: str
+    wal_dir: str
+    owner: str
+    member_id: int = field(compare=False, repr=False)
+    """A plan cannot know it."""
+    cluster_id: int = field(compare=False, repr=False)
+
+    def describe(self) -> str:
+        return f"create the new member's first WAL in {quote(self.wal_dir)}"
+
+    def test(self) -> str:
+        return f'set -- {quote(self.wal_dir)}/*.wal; [ -e "$1" ]'
+
+    def act(self) -> str:
+        records = io.BytesIO()
+        sandbox_log.write_empty_log(records, self.member_id, self.cluster_id)
+        return f"""{IS_RUNNING}{MOVE_FUNCTIONS}
+data={quote(self.data_dir)} wal={quote(self.wal_dir)}
+new=$wal/requorum.tmp directories=("$data/member" "$data/member/snap" "$wal")
+[ -f "$etcd_fence" ] && ! etcd_lives || {{ echo "etcd is not fenced, so its WAL was not created" >&2; return 1; }}
+mkdir -p "${{wal%/*}}" && mkdir_like "$data" "${{directories[@]}}" && rm -f "$new" || return 1
+base64 -d <<< {base64.b64encode(records.getvalue()).decode()} > "$new" && truncate -s {_SEGMENT_BYTES} "$new" || return 1
+chown --reference="$data" "${{directories[@]}}" "$new" && chown -- {quote(self.owner)} "${{directories[@]}}" "$new" &&
+  chmod u+rwX,go= "${{directories[@]}}" "$new" || return 1
+if {LABELLED}; then chcon --reference="$wal/." "$new"; fi
+sync "$new" && mv -T "$new" "$wal/{sandbox_log.SEGMENT}" && sync "${{directories[@]}}" "$data" "${{wal%/*}}\""""

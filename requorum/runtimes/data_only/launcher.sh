@@ -1,0 +1,126 @@
+# shellcheck shell=bash disable=SC2154  # The variables come from facts/deployment/preamble.py.
+# Stop and start etcd through its launcher. A command is judged by its effect on etcd, and not by its exit code.
+#
+# It needs `is_own_etcd`, `etcd_lives`, `has_open` and `close_stalled`.
+
+stopped_note=/run/requorum-stopped  # Exists from a completed stop until the next start or boot.
+
+# Run the shell command $1 in the background, through the other arguments. It may become etcd, so it inherits no lock and no
+# variable. It is read from a pipe, because `pkill -f` would find it among the arguments.
+detach() {
+    printf '{ %s\n} < /dev/null\n' "$1" | (
+        for descriptor in /proc/"$BASHPID"/fd/*; do
+            descriptor=${descriptor##*/}
+            ((descriptor < 3)) || exec {descriptor}>&-
+        done
+        cd / && exec env -i PATH="$PATH" HOME=/root setsid "${@:2}" bash --norc
+    ) &
+}
+
+holds_database() {  # succeeds if process $1 (/proc/PID) has the member's database open, even a deleted one
+    local database=$etcd_data_dir/member/snap/db
+    has_open "$1" "$database" || [ -n "$(find "$1/fd" -lname "$(readlink -m "$database")*" 2> /dev/null)" ]
+}
+
+runs_on_own_data() {
+    local process
+    for process in /proc/[0-9]*; do
+        if is_own_etcd "$process" && holds_database "$process"; then return 0; fi
+    done
+    return 1
+}
+
+parent_of() {  # prints nothing once the process has exited
+    awk '$1 == "State:" && $2 == "Z" {exit} $1 == "PPid:" {print $2}' "$1/status" 2> /dev/null
+}
+
+count_listeners() {
+    grep -cxFf <(cat "$1"/net/tcp{,6} | awk '$4 == "0A" {print "socket:[" $10 "]"}') <(find "$1/fd" -printf '%l\n')
+} 2> /dev/null
+
+# Run the stop command $1, and wait until every etcd has exited that may have started before the fence.
+# An etcd that the command has reached is killed after $2 seconds. The wait ends after $3.
+stop_member() {
+    local process parent command output
+    local begun=$SECONDS
+    local -A parents=() listeners=() terminated=()
+    for process in /proc/[0-9]*; do
+        etcd_fence='' is_own_etcd "$process" || continue
+        asked_for "$process/comm"
+        [[ $asked != gateway && $asked != grpc-proxy ]] || continue
+        parents[$process]=$(parent_of "$process")
+        listeners[$process]=$(count_listeners "$process")
+    done
+    output=$(mktemp /run/requorum-stop.XXXXXX) || return 1
+    detach "$1" timeout -k 1 $(($3 - 5)) > "$output" 2>&1
+    command=$!
+    while ((${#parents[@]})) || kill -0 "$command" 2> /dev/null; do
+        for process in "${!parents[@]}"; do
+            parent=$(parent_of "$process")
+            if [ -z "$parent" ]; then
+                unset "parents[$process]"
+            elif ((SECONDS - begun > $2)) && is_exiting "$process"; then
+                kill -KILL "${process#/proc/}" && echo "etcd had not exited after $2 s, and was killed."
+            elif [ -z "${terminated[$process]}" ] && is_left_behind "$process"; then
+                kill -TERM "${process#/proc/}" && echo "The launcher has stopped without etcd. Sending SIGTERM."
+                terminated[$process]=yes
+            fi
+        done
+        ((SECONDS - begun <= $3)) || break
+        close_stalled
+        sleep 0.05
+    done
+    tail -n 5 "$output" >&2
+    rm -f "$output"
+    if ((${#parents[@]})); then
+        echo "etcd is still running (${!parents[*]}) $3 s after this stop command: $1" >&2
+        echo "Its data is unchanged. Set a stop_command in the inventory that stops it, and rerun." >&2
+        return 1
+    fi
+    : > "$stopped_note"
+}
+
+# The next two functions use the variables of `stop_member`. They never choose an etcd that has other data.
+
+is_exiting() {  # etcd closes its client ports first, and may then wait for a lost peer
+    holds_database "$1" || return 1
+    [[ $etcd_launcher != commands || -n ${terminated[$1]} ]] || (($(count_listeners "$1") < ${listeners[$1]}))
+}
+
+is_left_behind() {  # A supervisor may signal only the script that has started etcd, now or at an earlier stop.
+    [[ $parent != "${parents[$1]}" || $etcd_launcher != commands ]] && ! kill -0 "$command" 2> /dev/null && holds_database "$1"
+}
+
+is_stopped() {
+    [ -e "$stopped_note" ] && ! etcd_lives
+}
+
+remove_fence() {
+    [ ! -f "$etcd_fence" ] || { rm -f "$etcd_fence" && sync "$etcd_data_dir"; }
+}
+
+# Remove the fence, and run the start command $1 unless etcd is running. $2 is the stop command, and file $3 gets the output.
+launch_member() {
+    local scope=()
+    if [[ $etcd_launcher != commands && ! -e $stopped_note ]] && ! etcd_lives; then
+        detach "$2" timeout -k 1 20 > /dev/null 2>&1  # A launcher ignores a start while it waits after a crash.
+        wait $!
+    fi
+    rm -f "$stopped_note" && remove_fence || return 1
+    output_size=$(stat -c %s "$3" 2> /dev/null)
+    ! runs_on_own_data || return 0
+    [ -z "$etcd_unit" ] || systemctl reset-failed "$etcd_unit" 2> /dev/null
+    # systemd may end every process of an SSH session with it.
+    if [ "$etcd_launcher" = commands ] && systemd-run --scope --quiet true 2> /dev/null; then
+        scope=(systemd-run --scope --quiet)
+    fi
+    (umask 077 && : >> "$3") || return 1
+    detach "$1" "${scope[@]}" >> "$3" 2>&1
+}
+
+explain_start() {  # takes the arguments of `launch_member`
+    ! runs_on_own_data || return 0
+    echo "No etcd is running on $etcd_data_dir after this start command: $1"
+    tail -c +$((output_size + 1)) "$3" | tail -n 3 | cut -c 1-300
+    echo "If that command is wrong, set start_command in the inventory, and rerun."
+} >&2
