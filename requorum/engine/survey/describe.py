@@ -10,6 +10,7 @@ from requorum.audit.times import journal_time
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.restores import find_restored_cluster
 from requorum.diagnosis.verdict.lineage import removals
+from requorum.etcd.config.observed import ObservedSource
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import started_hosts
@@ -30,6 +31,9 @@ def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], .
         ("health", "serves linearizable reads" if facts.api.is_healthy else "does not serve linearizable reads"),
         ("data", f"{facts.conf.data_dir}, {facts.machine.data_used} bytes used, {facts.machine.data_free} free"),
     ]
+    if isinstance(source := facts.conf.source, ObservedSource):
+        gaps = "" if source.is_whole else "; the settings that these do not show are unknown"
+        rows.append(("settings from", f"{source.origins}{gaps}"))
     if facts.api.members:
         rows.append(("member list", ", ".join(f"{m.hex_id} {m.name}" for m in facts.api.members.members)))
     rows += [("endpoint health", line) for line in facts.api.health]

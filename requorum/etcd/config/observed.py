@@ -5,13 +5,16 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
-from typing import Literal
+from typing import Any, Literal
 
-from requorum.etcd.config.model import ConfigError, ConfigSource, EtcdConfig, Launch, Setting, defaults_of
+from requorum.etcd.config.model import ConfigError, ConfigSource, EtcdConfig, Launch, Port, Setting, defaults_of
 from requorum.parsing.env_file import Dialect
+from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.parsing.urls import without_credentials
 
 RECORD = "/var/lib/requorum/observed.json"
 """Where a recovery saves what it has observed before it stops etcd. A stopped etcd shows less."""
+_RECORD_VERSION = 1
 FENCE_NAME = "proxy"
 """The plain file in a data directory with which etcd exits before it opens a port or its data."""
 START_OUTPUT = "/var/log/requorum-start.log"
@@ -54,6 +57,11 @@ class ObservedSource(ConfigSource):
     """The name or ID of etcd's user on the host; empty if it is unknown."""
     directory: str = ""
     """etcd's working directory."""
+    origins: str = field(default="", compare=False)
+    """The sources that have shown the settings, as a phrase for the report."""
+    is_whole: bool = True
+    """Whether every setting is known. Otherwise, only those in `settings` and `unset` are."""
+    unset: tuple[str, ...] = ()
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -65,6 +73,8 @@ class ObservedSource(ConfigSource):
 
     def place_of(self, setting: Setting | None) -> str:
         """The origin of a value, such as the log, is not where it can be edited."""
+        if setting and setting.line:
+            return setting.path
         return self.launch.config_file or f"etcd's definition ({self.launcher.name})"
 
     def as_read_by(self, version: str, dialect: Dialect) -> ConfigSource:
@@ -73,7 +83,10 @@ class ObservedSource(ConfigSource):
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """The record counts as empty, so that a new observation is never taken for an edit."""
         conf = EtcdConfig(self, {RECORD: ""}, self.settings, working_directory=self.directory, launch=self.launch)
-        return replace(conf, defaults=defaults_of(conf))
+        defaults = defaults_of(conf)
+        if not self.is_whole:
+            defaults = {name: value for name, value in defaults.items() if name in self.unset}
+        return replace(conf, defaults=defaults)
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
         raise ConfigError(f"Requorum does not edit the settings of {self.launcher.name}.")
@@ -82,8 +95,36 @@ class ObservedSource(ConfigSource):
         return f"--{setting}"
 
     def record(self) -> str:
-        """Return the content of `RECORD`."""
-        return json.dumps(asdict(self), default=sorted, indent=2) + "\n"
+        """Return the content of `RECORD`. Plans show it, so it has no tokens, and none of the operator's own commands."""
+        launcher = self.launcher
+        if launcher.kind == "commands":
+            launcher = replace(launcher, start="", stop="")
+        settings = {}
+        for name, setting in self.settings.items():
+            if name in HARMLESS_SETTINGS or name.endswith(("-file", "-allowed-cn", "-allowed-hostname")):
+                settings[name] = replace(setting, value=without_credentials(setting.value))
+        fields = asdict(replace(self, launcher=launcher, settings=settings))
+        del fields["origins"]
+        return json.dumps({"version": _RECORD_VERSION, **fields}, default=sorted, indent=2, sort_keys=True) + "\n"
+
+
+def parse_record(text: str) -> ObservedSource | None:
+    """Return the source in the content of `RECORD`; None if it is damaged or of an unknown version."""
+    try:
+        fields = json.loads(text, object_hook=lambda fields: {key: _freeze(value) for key, value in fields.items()})
+        if fields.pop("version") != _RECORD_VERSION:
+            return None
+        launch = Launch(**fields.pop("launch"))
+        launch = replace(launch, flags=frozenset(launch.flags), ports=tuple(Port(*port) for port in launch.ports))
+        launcher = Launcher(**fields.pop("launcher"))
+        settings = {name: Setting(**setting) for name, setting in fields.pop("settings").items()}
+        return ObservedSource(launcher, launch, settings, **fields)
+    except (ValueError, KeyError, TypeError, AttributeError):
+        return None
+
+
+def _freeze(value: Any) -> Any:
+    return tuple(map(_freeze, value)) if isinstance(value, list) else value
 
 
 def launcher_of(conf: EtcdConfig | None) -> Launcher | None:

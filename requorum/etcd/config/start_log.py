@@ -20,6 +20,12 @@ _TEXT_FIELDS = {
 _TLS_PREFIXES = {"starting with client TLS": "", "ClientTLS": "", "starting with peer TLS": "peer-", "peerTLS": "peer-"}
 _TLS_FIELDS = ("cert", "key", "client-cert", "client-key", "trusted-ca")
 _CLIENT_LISTENER = re.compile(r"serving (insecure )?client requests on (\S+:\d+)")
+_FURTHER_JSON_FIELDS = ("listen-peer-urls", "advertise-client-urls")
+LINES = (
+    f'{_VARIABLE}|"Running: "|etcd Version: |[Ll]oad(ed|ing) server configuration|"starting (an etcd server|with .* TLS)'
+    r"|\| embed: ([a-zA-Z ]+ = |force new|(Client|peer)TLS|listening for peers|serving .*client requests)"
+)
+"""For `grep -E`: the lines that `parse_last_start` reads."""
 
 
 @dataclass
@@ -29,7 +35,10 @@ class LoggedStart:
     variables: dict[str, str] = field(default_factory=dict)
     effective: dict[str, str] = field(default_factory=dict)
     """The settings that etcd has arrived at, by the name of their flag."""
+    further: dict[str, str] = field(default_factory=dict)
+    """More such settings, which only a member on a host needs."""
     has_config_file: bool = False
+    config_file: str = ""
 
 
 def parse_last_start(log: str) -> LoggedStart:
@@ -43,6 +52,8 @@ def parse_last_start(log: str) -> LoggedStart:
         if begins_start and (start.arguments or start.effective):
             start = LoggedStart()
         start.has_config_file |= loads_file
+        if loads_file:
+            start.config_file = str(record.get("path", "")) or "".join(message.split('"')[1:2])
         if "level" in record:
             with suppress(KeyError, TypeError):  # Another program may log to the same output.
                 _add_json_record(start, message, record)
@@ -74,6 +85,9 @@ def _add_json_record(start: LoggedStart, message: str, record: dict[str, Any]) -
         for name in ("quota-size-bytes", "quota-backend-bytes"):
             if name in record:
                 start.effective["quota-backend-bytes"] = str(record[name])
+        for flag in _FURTHER_JSON_FIELDS:
+            start.further[flag] = ",".join(record[flag])
+        start.further["force-new-cluster"] = "true" if record["force-new-cluster"] else ""
 
 
 def _add_text_record(start: LoggedStart, message: str) -> None:
@@ -86,6 +100,14 @@ def _add_text_record(start: LoggedStart, message: str) -> None:
         start.effective[_TEXT_FIELDS[label]] = value.strip()
     elif label == "heartbeat" and "data-dir" in start.effective:  # A WAL directory would have been logged by now.
         start.effective.setdefault("wal-dir", "")
+        start.further.setdefault("force-new-cluster", "")
+    elif message == "force new cluster":
+        start.further["force-new-cluster"] = "true"
+    elif label == "advertise client URLs":
+        start.further["advertise-client-urls"] = value.strip()
+    elif message.startswith("listening for peers on "):
+        scheme = "https" if "peer-auto-tls" in start.effective else "http"
+        start.further["listen-peer-urls"] = f"{scheme}://{message.split()[-1]}"
     elif heading in _TLS_PREFIXES:
         start.effective |= _parse_tls(_TLS_PREFIXES[heading], details)
     elif listener := _CLIENT_LISTENER.match(message):
