@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from functools import partial
 
 from requorum.cli.parser import USAGE_ERROR, Parser, path_argument
 
@@ -28,6 +29,19 @@ _FOR_STATEFULSETS = ("context", "tools_image")
 _FOR_HOSTS = ("unit", "user", "identity_file", "known_hosts", "ask_pass", "ask_become_pass", "no_connect")
 
 
+class _InOrder(argparse.Action):
+    """Collect several options in one list, because `--on` applies to those that follow it."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: object,
+        option_string: str | None = None,
+    ) -> None:
+        namespace.launch_options += ((self.option_strings[0], values),)
+
+
 def add_arguments(parser: Parser) -> None:
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--from-ansible", metavar="FILE", type=path_argument, help="read an Ansible inventory")
@@ -41,6 +55,12 @@ def add_arguments(parser: Parser) -> None:
     add("--tools-image", metavar="IMAGE", help="a static BusyBox, if etcd's image has no shell")
     add("--group", metavar="NAME", help="the Ansible group of the etcd hosts (default: etcd)")
     add("--unit", metavar="NAME", help="etcd's systemd service, if a host has several")
+    add_in_order = partial(add, action=_InOrder, dest="launch_options", default=())
+    add_in_order("--start-command", metavar="CMD", help="how to start etcd, if that is not recognized")
+    add_in_order("--stop-command", metavar="CMD", help="how to stop it")
+    add_in_order("--log-file", metavar="PATH", help="etcd's log on the hosts, if it is not found")
+    add_in_order("--setting", metavar="NAME=VALUE", help="a flag of etcd that cannot be observed")
+    add_in_order("--on", metavar="HOST", help="limit the above four, after it, to this host")
     add("-u", "--user", metavar="USER", help="the SSH user for all hosts")
     add("--identity-file", metavar="FILE", type=path_argument, help="the SSH private key for all hosts")
     add("--known-hosts", metavar="FILE", type=path_argument, help="the file with the hosts' keys")
@@ -57,6 +77,8 @@ def run(args: argparse.Namespace) -> int:
         if getattr(args, name):
             relation = "needs" if args.statefulset is None else "does not apply to"
             args.parser.error(f"--{name.replace('_', '-')} {relation} --statefulset.")
+    if args.statefulset is not None and args.launch_options:
+        args.parser.error(f"{args.launch_options[0][0]} does not apply to --statefulset.")
     if args.group is not None and args.from_ansible is None:
         args.parser.error("--group needs --from-ansible.")
     if args.no_connect and args.from_host is not None:

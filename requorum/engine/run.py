@@ -84,7 +84,7 @@ class Run(BaseRun):
             remote.etcd_login = EtcdLogin(self.inventory.etcd.auth)
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
         backup = str(self.inventory.backup.directory)
-        hints = {host.name: Hints(host.unit, host.bin_dir) for host in self.inventory.etcd.hosts}
+        hints = {host.name: Hints.of(host) for host in self.inventory.etcd.hosts}
         self.surveyor = Surveyor(members, backup, self.platforms, lost, hints=hints)
         client_hosts = {name: self.remotes[name] for name in self.inventory.client_host_names}
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)

@@ -15,6 +15,7 @@ from requorum.init.draft import Draft, DraftHost, is_unprivileged, template
 from requorum.init.errors import InitError
 from requorum.init.from_ansible import draft_from_ansible
 from requorum.init.from_host import draft_from_host
+from requorum.init.launching import LaunchOptions, parse_launch_options
 from requorum.init.probe import Probe, apply_probes, probe_all
 from requorum.init.render import describe, render
 from requorum.init.target import parse_target
@@ -47,6 +48,8 @@ class Request:
     ask_become_pass: bool = False
     no_connect: bool = False
     local: bool = False
+    launch_options: Sequence[tuple[str, str]] = ()
+    """`--on` and the options that it applies to, each with its value, in the order in which they were typed."""
 
 
 def init(request: Request, say: Callable[[str], None]) -> None:
@@ -57,6 +60,8 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     unit = service_name(request.unit or "")
     if request.unit is not None and not unit:
         raise InitError("--unit: expected the name of a systemd service, such as etcd or etcd@main.service.")
+    launching = parse_launch_options(request.launch_options)
+    _require_valid_launching(launching)
     output.require_creatable(request.output)
     probes: dict[str, Probe] = {}
     passwords: Collection[str] = ()
@@ -67,7 +72,7 @@ def init(request: Request, say: Callable[[str], None]) -> None:
             _require_valid_options(given.ssh, cluster)
             credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
             say(f"Reading the member list on {given.address} ...")
-            draft, probes = draft_from_host(given, unit)
+            draft, probes = draft_from_host(given, unit, launching)
         elif request.from_ansible is not None:
             _require_valid_options(ssh, cluster)
             draft, passwords = draft_from_ansible(request.from_ansible, request.group or GROUP, ssh, _key_fault)
@@ -85,7 +90,7 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     except credentials.CredentialsError as error:
         otherwise = ["To write the inventory without logging in, add --no-connect."] if request.from_ansible else []
         raise InitError(str(error), *otherwise) from None
-    draft = replace(apply_probes(draft, probes), unit=unit)
+    draft = launching.apply(replace(apply_probes(draft, probes), unit=unit))
     words = ["-i", _as_argument(request.output), *_password_options(request, passwords, probes)]
     check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))
     commands = (f"{check}      # changes nothing", f"{plan}       # changes nothing", recover)
@@ -116,6 +121,16 @@ def _require_valid_options(ssh: Ssh, cluster: str) -> None:
     if problems := output.find_problems(render(template(ssh), cluster, ())):
         options = ("--" + one.field.rpartition(".")[2].replace("_", "-") for one in problems)
         raise InitError(*(f"{option}: {_fault(one)}" for option, one in zip(options, problems, strict=True)))
+
+
+def _require_valid_launching(options: LaunchOptions) -> None:
+    for launching in (options.shared, *map(options.for_host, options.by_host)):
+        problems = output.find_problems(render(replace(template(Ssh()), launching=launching), "etcd", ()))
+        for problem in problems:
+            key = problem.field.split(".")[1]
+            if not key.startswith("hosts"):
+                option = "setting" if key == "settings" else key.replace("_", "-")
+                raise InitError(f"--{option}: {_fault(problem)}")
 
 
 def _key_fault(path: Path) -> str:

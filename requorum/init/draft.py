@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from requorum.inventory import PlainHost, Ssh
+from requorum.inventory.model import Launching
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +15,7 @@ class DraftHost(PlainHost):
     """Comments that are written above the host."""
     is_guess: bool = False
     """The source does not determine the address, so the host is not contacted."""
+    launching: Launching = field(default_factory=Launching)
 
     @property
     def login(self) -> str:
@@ -42,6 +44,8 @@ class Draft:
     """What the operator should review. Notes are printed, and written at the top of the file."""
     unit: str = ""
     """The value of `etcd.unit`; empty to leave it to discovery."""
+    launching: Launching = field(default_factory=Launching)
+    """What applies to every host."""
 
     @property
     def hosts(self) -> tuple[DraftHost, ...]:

@@ -7,7 +7,7 @@ host of the member's peer URL as its name or address.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
 from requorum.diagnosis.verdict.lineage import own_id
@@ -19,6 +19,7 @@ from requorum.facts.marker import urls_of
 from requorum.facts.pki.certificates import is_address
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import MemberListError
+from requorum.init.launching import LaunchOptions
 from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.inventory import Backup
 from requorum.inventory.address import address_fault, canonical_address, name_fault
@@ -57,11 +58,24 @@ class Membership:
     notes: tuple[str, ...] = ()
 
 
-def _read_facts(host: DraftHost, unit: str = "") -> HostFacts:
+def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFacts:
+    """Return the facts of the given host. `--on` may call it by its member's name, which is not known yet."""
+    try:
+        return _read_facts(host, Hints(unit, launching=options.for_host(host.address)))
+    except MemberListError:
+        for name in options.by_host.keys() - {host.address}:
+            with suppress(MemberListError):
+                facts = _read_facts(host, Hints(unit, launching=options.for_host(name)))
+                if name in (facts.conf.name, *_hosts(facts.conf.peer_urls)):
+                    return facts
+        raise
+
+
+def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
     """Return a host's facts, with its data if etcd does not report the members. Raises MemberListError."""
     try:
         with closing(Remote(host)) as remote:
-            surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: Hints(unit)})
+            surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
             facts = surveyor.one(host.name)
             if facts.api.members is None and facts.has_data:
                 return replace(facts, data=surveyor.data(facts))
@@ -157,7 +171,9 @@ def _distinct(peers: list[Peer]) -> list[Peer]:
     return found
 
 
-def draft_from_host(given: DraftHost, unit: str = "") -> tuple[Draft, dict[str, Probe]]:
+def draft_from_host(
+    given: DraftHost, unit: str = "", options: LaunchOptions | None = None
+) -> tuple[Draft, dict[str, Probe]]:
     """Read the members from the given host, and probe their hosts. Raises MemberListError or CredentialsError."""
     prepare_logins([given])
     first = probe(given, seconds=2 * PROBE_SECONDS)
@@ -165,7 +181,7 @@ def draft_from_host(given: DraftHost, unit: str = "") -> tuple[Draft, dict[str, 
         error = _unreadable_error(first.error)
         has_no_ssh = type(first.error) is UnreachableError and not first.error.jump
         raise MemberListError(*error.args, advise_talos(given.address)) if has_no_ssh else error
-    membership = find_members(_read_facts(first.host, unit))
+    membership = find_members(_read_source(first.host, unit, options or LaunchOptions()))
     if given.is_local:
         # A peer address identifies the machine better than its name, and shows how to reach the other hosts.
         own = (one for peer in membership.peers if peer.is_source for one in peer.peer_hosts if is_this_machine(one))

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 
 import yaml
 
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.probe import Probe
+from requorum.inventory.model import Launching
 from requorum.parsing.utf8 import printable
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 from requorum.remote.sudo import uses_sudo
@@ -60,6 +62,7 @@ def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
     lines += [f"cluster: {_flow(cluster)}", "", *([*_ssh_section(shared), ""] if over_ssh else []), _HOSTS]
     lines += [*_host_lines(draft.etcd, shared), _SURVIVOR]
     lines += [f"  unit: {_flow(draft.unit)}" if draft.unit else _UNIT]
+    lines += [f"  {key}: {_flow(value)}" for key, value in _launching_fields(draft.launching).items()]
     if draft.masters:
         lines += ["", "# OpenShift masters. A recovery edits their lists of etcd endpoints and restarts them."]
         lines += [
@@ -77,6 +80,10 @@ def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
         ]
         lines += [f"# ansible_inventory: {_flow(str(draft.ansible_inventory))}"]
     return "\n".join([*lines, _BACKUP, ""])
+
+
+def _launching_fields(launching: Launching) -> _Settings:
+    return {key: value for key, value in asdict(launching).items() if value}
 
 
 def _settings(host: DraftHost) -> _Settings:
@@ -115,6 +122,7 @@ def _host_lines(hosts: Iterable[DraftHost], shared: _Settings) -> list[str]:
             fields["connection"] = "local"
         elif own := {key: value for key, value in _settings(host).items() if value != shared.get(key)}:
             fields["ssh"] = own
+        fields.update(_launching_fields(host.launching))
         lines += [line for remark in host.remarks for line in _comment(remark, "    ")]
         lines.append(f"    {_flow(host.name)}: {_flow(fields)}")
     return lines

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
+_LAUNCHING_FIELDS = ("start_command", "stop_command", "log_file", "settings")
 ETCD_FIELDS = (
     "hosts",
     "runtime",
@@ -19,9 +20,10 @@ ETCD_FIELDS = (
     "keep_tail",
     "auth",
     "bump_revision",
+    *_LAUNCHING_FIELDS,
 )
 AUTH_FIELDS = ("user", "password_env", "password_file", "cert", "key")
-HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir", "connection")
+HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir", "connection", *_LAUNCHING_FIELDS)
 CLIENT_FIELDS = ("address", "ssh", "connection")
 SSH_FIELDS = ("user", "port", "identity_file", "known_hosts", "sudo", "jump_host")
 BACKUP_FIELDS = ("directory", "fetch", "to", "max_age", "encrypt_to")
@@ -55,6 +57,9 @@ _SYNONYMS = {
     "certificates": "certs",
     "unit": "service servicename unitname systemdunit",
     "bin_dir": "bin binary binaries etcdctl etcdutl",
+    "start_command": "start startcmd",
+    "stop_command": "stop stopcmd",
+    "log_file": "log logs logpath",
     "steps": "checks runbook",
     "auth": "authentication credentials",
 }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Literal
@@ -10,7 +10,7 @@ from typing import ClassVar, Literal
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.parsing.location import Location
 
-Runtime = Literal["auto", "service", "container", "compose", "static-pod"]
+Runtime = Literal["auto", "service", "container", "compose", "static-pod", "data-only"]
 CertificatePolicy = Literal["keep", "make"]
 
 
@@ -25,6 +25,26 @@ class Ssh:
     sudo: bool = False
     jump_host: str | None = None
     """The route, written as for ssh's ProxyJump. `none` means a direct connection."""
+
+
+@dataclass(frozen=True, slots=True)
+class Launching:
+    """What the operator says about how etcd is started. An empty value is discovered."""
+
+    start_command: str = ""
+    stop_command: str = ""
+    log_file: str = ""
+    settings: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The values of etcd's flags, by name without dashes."""
+
+    def __or__(self, own: Launching) -> Launching:
+        """Return these values, overridden by a host's own."""
+        return Launching(
+            own.start_command or self.start_command,
+            own.stop_command or self.stop_command,
+            own.log_file or self.log_file,
+            {**self.settings, **own.settings},
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +69,7 @@ class EtcdHost:
     """The operator has asked, with `--replace`, that the member be replaced whatever its state."""
     is_local: bool = field(default=False, kw_only=True)
     """Requorum runs on this host (`connection: local`), so `ssh` does not apply."""
+    launching: Launching = field(default_factory=Launching, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

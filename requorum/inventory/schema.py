@@ -20,6 +20,7 @@ from requorum.inventory.host_list import (
     require_within_limit,
     split_names,
 )
+from requorum.inventory.launching import check_commands_paired, read_launching
 from requorum.inventory.login import has_distinct_ports, read_auth, read_login
 from requorum.inventory.model import (
     Backup,
@@ -137,6 +138,9 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
         )
     accept_loss = boolean_field(fields, "accept_loss", default=False)
     unit, bin_dir = _read_unit(fields.get("unit")), _read_bin_dir(fields.get("bin_dir"))
+    launching = read_launching(fields)
+    for host in declared:
+        check_commands_paired(host.value, launching | host.launching)
     hosts = tuple(
         EtcdHost(
             d.name,
@@ -148,6 +152,7 @@ def _etcd(value: Value | None, login: Ssh, base_dir: Path) -> Etcd | None:
             d.unit or unit,
             d.bin_dir or bin_dir,
             is_local=d.is_local,
+            launching=launching | d.launching,
         )
         for d in declared
     )
@@ -199,7 +204,18 @@ def _host(entry: HostEntry, login: Ssh, base_dir: Path) -> _Declared:
     fix = "write local for the host that Requorum runs on, or leave the field out"
     is_local = _keyword(fields, "connection", ("ssh", "local"), fix) == "local"
     return _Declared(
-        name, address or name, lost, ssh, value.line, policy, unit, bin_dir, value=value, given=given, is_local=is_local
+        name,
+        address or name,
+        lost,
+        ssh,
+        value.line,
+        policy,
+        unit,
+        bin_dir,
+        value=value,
+        given=given,
+        is_local=is_local,
+        launching=read_launching(fields),
     )
 
 

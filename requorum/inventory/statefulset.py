@@ -13,7 +13,7 @@ from typing import ClassVar
 import yaml
 
 from requorum.inventory import Inventory
-from requorum.inventory.hints import likely_meant
+from requorum.inventory.launching import read_settings
 from requorum.inventory.login import read_auth
 from requorum.inventory.model import Etcd
 from requorum.inventory.problem import Problems
@@ -25,8 +25,6 @@ from requorum.inventory.schema import (
     required_field,
 )
 from requorum.inventory.value import Value
-from requorum.parsing.secrets import HARMLESS_SETTINGS
-from requorum.parsing.setting_names import is_setting
 
 TOP_FIELDS = ("cluster", "statefulset", "etcd", "backup", "confirm")
 _FIELDS = ("context", "service_account", "server", "namespace", "name", "uid", "tools_image", "settings", "observed")
@@ -132,7 +130,7 @@ def _read_target(section: Value) -> Target:
         required.insert(0, "context")
     for name in required:
         required_field(section, fields, name, "let `requorum init --statefulset NAMESPACE/NAME` write this section")
-    settings = _read_settings(fields.pop("settings", None))
+    settings = read_settings(fields.pop("settings", None), _OF_OTHER_PROGRAMS)
     observed = _read_observed(fields.pop("observed", None))
     texts = {name: value.text() or "" for name, value in fields.items()}
     for name in ("namespace", "name"):
@@ -151,33 +149,11 @@ def _read_target(section: Value) -> Target:
     )
 
 
-def _read_settings(section: Value | None) -> dict[str, str]:
-    if section is None or section.is_empty:
-        return {}
-    if not section.is_mapping:
-        section.reject(
-            "a mapping of etcd's flags to their values", "write `data-dir: /var/lib/etcd` below it, indented"
-        )
-        return {}
-    settings = {}
-    for written, value in section.entries().items():
-        flag = written.lstrip("-").lower().replace("_", "-").removeprefix("etcd-")
-        if flag in settings:
-            value.reject_key(written, "each setting once", "remove one of them", f"a second `{flag}`")
-        elif is_setting(flag) or flag in _OF_OTHER_PROGRAMS:
-            settings[flag] = value.text() or ""
-        else:
-            meant = likely_meant(flag, sorted(HARMLESS_SETTINGS))
-            fix = f"write `{meant}`" if meant else "remove it, because Requorum does not use it"
-            value.reject_key(written, "one of etcd's flags", fix, f"`{written}`")
-    return settings
-
-
 def _read_observed(section: Value | None) -> Observed | None:
     if section is None or section.is_empty:
         return None
     fields = section.fields(("revision", "settings", "unset")) or {}
-    settings = _read_settings(fields.pop("settings", None))
+    settings = read_settings(fields.pop("settings", None), _OF_OTHER_PROGRAMS)
     texts = {name: value.text() or "" for name, value in fields.items()}
     return Observed(texts.get("revision", ""), dict.fromkeys(texts.get("unset", "").split(), "") | settings)
 

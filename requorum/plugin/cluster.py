@@ -165,6 +165,10 @@ class Extras:
         """Return what a survey is waiting for. The times are monotonic."""
         return [f"for the survey to finish ({now - began:.0f} s so far)"]
 
+    def describe_commands(self) -> Sequence[Item]:
+        """Return the commands with which the run may stop and start etcd, if it does not use etcd's definition."""
+        return ()
+
     def describe_client_changes(self) -> Sequence[Item]:
         """Return what the run changes for clients of etcd."""
         return ()

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from requorum.changes import Change
 from requorum.changes.service import StartEtcd
-from requorum.facts.deployment.offline import advise_salvage
+from requorum.facts.deployment.discovery_errors import advise_commands
 from requorum.facts.deployment.runtime import CONTAINER, MANIFEST
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.advisor import ProgramAdvice
@@ -107,7 +107,6 @@ def _check_not_containerized(facts: HostFacts) -> list[Problem]:
             facts.name,
             f"{unit} runs etcd in a container{scope}, but not with `docker run` or `podman run`. "
             "Requorum cannot pass --force-new-cluster to it.",
-            "Requorum does not support this runtime. Follow etcd's own disaster recovery guide.\n"
-            + advise_salvage(facts.conf.data_dir),
+            advise_commands(),
         )
     ]

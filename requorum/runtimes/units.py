@@ -25,7 +25,7 @@ from requorum.etcd.config.unit_force import (
     overlay_for,
     plain_overlay,
 )
-from requorum.facts.deployment.offline import advise_salvage
+from requorum.facts.deployment.discovery_errors import advise_commands
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import Process
 from requorum.facts.machine.service import NOT_AT_BOOT
@@ -173,7 +173,7 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
     try:
         _overlay(facts)
     except ConfigError as error:
-        remedy = f"Follow etcd's own disaster recovery guide.\n{advise_salvage(facts.conf.data_dir)}"
+        remedy = advise_commands(facts.unit.runtime.unit)
         return [Problem("runtime-unsupported", facts.name, str(error), remedy)]
     return []
 

@@ -10,7 +10,7 @@ from requorum.audit.times import journal_time
 from requorum.diagnosis.marker import member_lines
 from requorum.diagnosis.restores import find_restored_cluster
 from requorum.diagnosis.verdict.lineage import removals
-from requorum.etcd.config.observed import ObservedSource
+from requorum.etcd.config.observed import ObservedSource, launcher_of
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.restore import started_hosts
@@ -53,6 +53,18 @@ def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], .
     if facts.marker:
         rows.append(("marker", f"recovery {facts.marker.recovery}, started by {facts.marker.operator}"))
     return tuple(rows)
+
+
+def describe_commands(hosts: Iterable[HostFacts]) -> list[tuple[str, str]]:
+    """Return the commands of the hosts' launchers, as pairs of label and text."""
+    names_by_commands: dict[str, list[str]] = {}
+    for facts in hosts:
+        if launcher := launcher_of(facts.conf):
+            names_by_commands.setdefault(f"  {launcher.stop}\n  {launcher.start}", []).append(facts.name)
+    return [
+        ("Commands", f"To stop and start etcd on {', '.join(names)}, Requorum runs:\n{commands}")
+        for commands, names in names_by_commands.items()
+    ]
 
 
 def _is_force_pending(facts: HostFacts) -> bool:

@@ -2,19 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from requorum.engine.survey import launchers
+from requorum.engine.survey.observation import observe, recorded_launcher
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
-from requorum.etcd.config.model import Launch, host_path
+from requorum.etcd.config.model import EtcdConfig, Launch, host_path
+from requorum.etcd.config.observed import RECORD, launcher_of
 from requorum.facts.containers.docker import DOCKER, Container
 from requorum.facts.deployment import compose_members, config_files, discovery, foreign
 from requorum.facts.deployment.discovery import Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError
+from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unknown_launcher
+from requorum.facts.deployment.launcher_questions import first_questions, podman_containers
 from requorum.facts.deployment.offline import find_data_dir
-from requorum.facts.deployment.resolve import Deployment, interpret, member_launches
+from requorum.facts.deployment.resolve import (
+    Deployment,
+    OpaqueUnitError,
+    find_neighbours,
+    interpret,
+    member_launches,
+    passes_usual_file,
+)
+from requorum.inventory.model import EtcdHost, Launching
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError
 from requorum.remote.answers import NOT_UNDERSTOOD, parse_answer
@@ -26,23 +38,95 @@ _CHECK_SYSTEMD = (
 )
 
 
+_NOT_GIVEN = Launching()
+
+
 @dataclass(frozen=True, slots=True)
 class Hints:
     """What the inventory says about a host's deployment. An empty value is discovered."""
 
     unit: str = ""
     bin_dir: str = ""
+    launching: Launching = _NOT_GIVEN
+
+    @classmethod
+    def of(cls, host: EtcdHost) -> Hints:
+        return cls(host.unit, host.bin_dir, host.launching)
 
 
-def discover(name: str, remote: Remote, unit: str = "", peers: Iterable[Project] = ()) -> Deployment:
+def discover(
+    name: str,
+    remote: Remote,
+    unit: str = "",
+    peers: Iterable[Project] = (),
+    *,
+    given: Launching = _NOT_GIVEN,
+    observed: Sequence[EtcdConfig] = (),
+) -> Deployment:
     """Return how a host runs its member. Raises DiscoveryError or RemoteError.
 
-    It takes one round trip. Only a container, `refuse_foreign`, and a file whose path is assembled from variables, take more.
-    `peers` are the Compose projects of the other hosts, for a host whose container was removed.
+    It takes one round trip. Only a container, a launcher, and a file whose path is assembled from variables, take more.
+
+    Args:
+        peers: The Compose projects of the other hosts, for a host whose container was removed.
+        observed: The settings of the other members, for a host that shows too little of its own.
     """
-    found = replace(_read(name, remote, discovery.command(unit), discovery.parse), peer_projects=tuple(peers))
-    refuse_foreign(name, remote, found, unit)
-    return _with_files(name, remote, found, lambda known: interpret(name, known, unit))
+    clues = launchers.Clues(unit, given, tuple(filter(None, map(launcher_of, observed))))
+    found = _read(name, remote, discovery.command(clues.named_unit), discovery.parse)
+    found = replace(found, peer_projects=tuple(peers))
+    _refuse(_check_definitions(name, remote, found, clues.named_unit))
+    needs_launcher = given.start_command or not _has_definition(found, unit)
+    if needs_launcher and (deployment := _discover_launcher(name, remote, found, clues, observed)):
+        return deployment
+    try:
+        return _with_files(name, remote, found, lambda known: interpret(name, known, unit))
+    except OpaqueUnitError as error:
+        clues = replace(clues, opaque_unit=error.unit)
+    if deployment := _discover_launcher(name, remote, found, clues, observed):
+        return deployment
+    raise unknown_launcher(name, f"Requorum cannot follow {clues.opaque_unit} to etcd.")
+
+
+def _has_definition(found: Discovered, unit: str) -> bool:
+    """Return whether a unit, a static pod or a Compose service appears to describe the member."""
+    if unit == DOCKER and not foreign.likely_members(found):
+        return True
+    is_compose = found.has_compose_fence or (foreign.sole_service(found) and unit in ("", DOCKER))
+    return bool(is_compose or found.rootless or member_launches(found, unit))
+
+
+def _discover_launcher(
+    name: str, remote: Remote, found: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+) -> Deployment | None:
+    """Return the deployment of a member that can only be stopped and started; None if the host shows no launcher."""
+    if clues.given.start_command:
+        _refuse(foreign.check_commands_apply(name, found))
+    questions = f'traces() {{\n{foreign.COMMAND}}}\nanswer traces "$(traces)"\n{first_questions(found)}'
+    files = _read(name, remote, config_files.command([RECORD], questions), config_files.parse)
+    found = replace(found, files=found.files | files, containers=(*found.containers, *podman_containers(files)))
+    if recorded := recorded_launcher(found):
+        clues = replace(clues, earlier=(recorded,))
+    found = launchers.without_leftovers(found, clues)
+    if not clues.opaque_unit:
+        _refuse(foreign.find_owner(name, found, files.answers.get("traces", "")))
+        if passes_usual_file(found, clues.unit) and not (clues.given.start_command or foreign.likely_members(found)):
+            return None
+    if units := launchers.wanted_units(found, clues):
+        more = _read(name, remote, discovery.command(clues.named_unit, *units), discovery.parse)
+        found = replace(found, candidates=more.candidates, accounts=more.accounts, files=found.files | more.files)
+    recognized = _with_files(name, remote, found, lambda known: launchers.recognize(name, known, clues))
+    if recognized is None:
+        return None
+    launcher = recognized.launcher
+    container = recognized.container
+    _refuse(foreign.check_wrapper(name, launcher.name, recognized.text))
+    if container:
+        _refuse(_check_entry(name, remote, container))
+    source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
+    conf = source.parse({})
+    launchers.require_lasting_data(name, recognized, conf)
+    neighbours = find_neighbours(found, launcher.unit, conf, is_named=bool(clues.unit))
+    return Deployment(launcher.unit, source, conf, neighbours)
 
 
 def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[Discovered], Found]) -> Found:
@@ -61,18 +145,13 @@ def _read(name: str, remote: Remote, command: str, parse: Callable[[str], Found]
     return parse_answer(name, output, parse, "the units that run etcd", _CHECK_SYSTEMD, RemoteError)
 
 
-def refuse_foreign(name: str, remote: Remote, found: Discovered, unit: str) -> None:
-    """Raise DiscoveryError if the host's etcd is not for Requorum to recover. Also raises RemoteError.
-
-    It takes a round trip only if no member is apparent, or if the member is in a Compose project or starts a script.
-    """
-    if problem := _find_problem(name, remote, found, unit):
+def _refuse(problem: Problem | None) -> None:
+    if problem:
         raise DiscoveryError(problem)
 
 
-def _find_problem(name: str, remote: Remote, found: Discovered, unit: str) -> Problem | None:
-    if problem := foreign.check_flatcar(name, found, unit):
-        return problem
+def _check_definitions(name: str, remote: Remote, found: Discovered, unit: str) -> Problem | None:
+    """Return the refusal of a unit or a Compose service. Only a project or an entry script takes a round trip."""
     launches = member_launches(found, unit)
     if not launches and (problem := _check_project(name, remote, found)):
         return problem
@@ -83,9 +162,7 @@ def _find_problem(name: str, remote: Remote, found: Discovered, unit: str) -> Pr
         return next(
             filter(None, (_check_launch(name, remote, found, one) for one in launches if one and one.image)), None
         )
-    if unit == DOCKER or found.has_compose_fence or found.rootless:
-        return None
-    return foreign.find_owner(name, found, _output(remote, foreign.COMMAND))
+    return None
 
 
 def _check_project(name: str, remote: Remote, found: Discovered) -> Problem | None:

@@ -15,6 +15,10 @@ from requorum.parsing.env_file import Dialect, EnvFileError, variables
 _ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
 
 
+class UnfollowedError(ConfigError):
+    """The definition may be valid, but Requorum cannot work out or edit the settings that it gives etcd."""
+
+
 class Slot(NamedTuple):
     """A place where one more setting can be written."""
 
@@ -143,7 +147,7 @@ class Files:
         return f"{span.path}, line {line_of(span, self.texts)}" if span else "The unit"
 
     def computed(self, text: Traced, what: str) -> ConfigError:
-        return ConfigError(
+        return UnfollowedError(
             f"{self.where(text)}: {what} is computed when etcd starts, by systemd, by a command or under a condition. "
             "Requorum does not run scripts, so it cannot determine the value."
         )

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.etcd.config import bitnami, docker, shell, traced, yaml_file
-from requorum.etcd.config.command import Command, Files, Slot, Value
-from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, ConfigError, NotEtcdError, host_path, setting_of
+from requorum.etcd.config.command import Command, Files, Slot, UnfollowedError, Value
+from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, NotEtcdError, host_path, setting_of
 from requorum.etcd.config.systemd import Account, Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.etcd.versions import capabilities
@@ -80,7 +80,7 @@ def follow(commands: Iterable[Command], files: Files, version: str, owner: str, 
         raise NotEtcdError(f"Requorum cannot follow the {key} of {owner} to an etcd member.")
     if len(found) > 1:
         places = " and ".join(files.where(one.words[0]) for one in found)
-        raise ConfigError(f"{owner} can start etcd in several ways, and Requorum cannot determine which: {places}.")
+        raise UnfollowedError(f"{owner} can start etcd in several ways, and Requorum cannot determine which: {places}.")
     command = found[0]
     flags = dict(read_flags(command.words[1:], files))
     named = {setting_of(key): value._replace(spelling=key) for key, value in command.environment.items()}
@@ -98,13 +98,13 @@ def follow(commands: Iterable[Command], files: Files, version: str, owner: str, 
 def _config_path(command: Command, reference: Traced, files: Files) -> str:
     path = command.resolve(plain(reference))
     if path.startswith(f"{CREDENTIALS}/"):
-        raise ConfigError(f"{files.where(reference)}: {path} is a systemd credential, which Requorum cannot edit.")
+        raise UnfollowedError(f"{files.where(reference)}: {path} is a systemd credential, which Requorum cannot edit.")
     if command.container is None or UNKNOWN in path:
         return path
     command.container.require_on_host(path)
     if on_host := host_path(path, command.container.volumes):
         return on_host
-    raise ConfigError(
+    raise UnfollowedError(
         f"{files.where(reference)}: {path} is inside the container's image, where Requorum cannot edit it."
     )
 

@@ -92,6 +92,9 @@ class Container:
     created: Created = field(default_factory=Created)
     """What it was created from, without what Requorum adds for a forced start."""
     labels: Mapping[str, str] = field(default_factory=dict, repr=False)
+    engine: str = "docker"
+    is_removed_on_stop: bool = False
+    """It was created with `--rm`."""
 
     @property
     def is_running(self) -> bool:
@@ -117,7 +120,7 @@ class Container:
             listed = self._label(label).split(",")
             return tuple(posixpath.join(directory, path) for path in listed if path not in ("", FORCE))
 
-        if not (name and service and directory) or self._label("oneoff") == "True":
+        if self.engine != "docker" or not (name and service and directory) or self._label("oneoff") == "True":
             return None
         return Project(name, service, directory, paths("project.config_files"), paths("project.environment_file"))
 
@@ -210,6 +213,9 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
     ]
     tmpfs = [mount["Destination"] for mount in listed if mount.get("Type") == "tmpfs"]
     tmpfs += host_config.get("Tmpfs") or ()
+    entrypoint = config.get("Entrypoint") or ()
+    if isinstance(entrypoint, str):  # Podman 4 joins the words.
+        entrypoint = entrypoint.split()
     return Container(
         id=found.get("Id") or found["ID"],
         name=found["Name"].removeprefix("/"),
@@ -217,7 +223,7 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
         restart=host_config["RestartPolicy"]["Name"] or "no",
         created=Created(
             image=config["Image"],
-            entrypoint=tuple(config.get("Entrypoint") or ()),
+            entrypoint=tuple(entrypoint),
             command=tuple(config.get("Cmd") or ()),
             environment=environment,
             directory=config.get("WorkingDir", ""),
@@ -235,4 +241,5 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
             tmpfs=tuple(tmpfs),
         ),
         labels=labels,
+        is_removed_on_stop=bool(host_config.get("AutoRemove")),
     )

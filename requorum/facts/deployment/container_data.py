@@ -1,4 +1,4 @@
-"""Advice for a Compose service whose data is only in its container.
+"""Advice for a member whose data is only in its container.
 
 Invariant: the commands overwrite nothing, and re-create the container only once the next one will find a whole copy.
 """
@@ -12,6 +12,7 @@ from shlex import quote
 
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
+from requorum.facts.containers.docker import Container
 from requorum.problems import Problem
 
 
@@ -52,6 +53,28 @@ def data_in_container(
     else:
         summary += " A recovery re-creates the container, which may destroy that data."
         remedy = _advise_move(source, unmounted)
+    return Problem("data-in-container", host, summary, remedy)
+
+
+def data_in_plain_container(host: str, container: Container, path: str) -> Problem:
+    """Return the same problem for a container that has no definition, and that only the operator can create again."""
+    engine = container.engine
+    name = quote(container.name)
+    summary = f"The container {container.name} keeps etcd's data in {path}, which is in no bind mount or named volume."
+    remedy = "Do not stop or remove the container, because that may delete the data. "
+    if _is_in_memory(path, container.created):
+        remedy += (
+            "It is in a tmpfs, so first save a snapshot outside the container with `etcdctl snapshot save`. Then create "
+            f"the container with a volume at {path}, and rerun. If no member has data then, add `--restore SNAPSHOT`."
+        )
+        return Problem("data-in-container", host, summary, remedy)
+    pause = f"{engine} pause {name} && " if container.status == "running" else ""
+    remedy += (
+        "On one host at a time, copy the data to a new DIRECTORY while etcd is paused or stopped:\n"
+        f"  mkdir -m 700 DIRECTORY && {pause}{engine} cp {name}:{quote(path)}/. - | tar -x --numeric-owner -C DIRECTORY\n"
+        "Check that the copy is complete. Do not let this etcd run again, because the copy would lack its later writes. "
+        f"Replace the container by one with the same settings and `-v DIRECTORY:{path}`, and rerun."
+    )
     return Problem("data-in-container", host, summary, remedy)
 
 

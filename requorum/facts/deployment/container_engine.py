@@ -17,7 +17,7 @@ from requorum.facts.deployment.config_files import Files
 from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError
 from requorum.problems import Problem
 
-_FUNCTIONS = rf"""{ENGINE}
+FUNCTIONS = rf"""{ENGINE}
 hangs=
 ask_engine() {{  # Without {DOCKER}, `docker` comes from a snap or is Podman.
   [ -z "$hangs" ] || return 1
@@ -48,7 +48,7 @@ ask_volume() {{  # answers with the state, the default path and the description 
 def ask_volumes(engine: str, names: Iterable[str], files: Files) -> None:
     """Raise UnreadFileError unless the engine has been asked about these volumes."""
     if calls := "".join(f"ask_volume {shlex.quote(one)}\n" for one in names if f"volume {one}" not in files.answers):
-        raise UnreadFileError(questions=f"engine={engine}{_FUNCTIONS}{calls}")
+        raise UnreadFileError(questions=f"engine={engine}{FUNCTIONS}{calls}")
 
 
 def volumes_in(files: Files) -> dict[str, Volume]:
@@ -87,7 +87,7 @@ def check_tag(host: str, engine: str, container: str, image: str, files: Files) 
     """Return a problem if a container was created from `image`, which now names another one. Raises UnreadFileError."""
     if "container image" not in files.answers:
         raise UnreadFileError(
-            questions=f"""engine={engine}{_FUNCTIONS}
+            questions=f"""engine={engine}{FUNCTIONS}
 answer 'container image' "$(ask_engine container inspect -f '{{{{.Config.Image}}}} {{{{.Image}}}}' -- {shlex.quote(container)} &&
   ask_engine image inspect -f '{{{{.Id}}}}' -- {shlex.quote(image)})"
 """

@@ -6,6 +6,7 @@ usually more than is needed. Certificates and keys are never printed.
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -33,6 +34,12 @@ UNIT_DIRECTORIES = (
 """Where systemd looks for units, highest priority first; see systemd.unit(5). Transient units cannot be restarted."""
 
 USUAL_DATA = "/var/lib/etcd"
+MEMBER_NAME = re.compile(r"etcd([-_]?(member|server|node|wrapper))?[-_.\d]*(@.+)?")
+"""Matches what operators call the service of a member, but not that of a backup or a proxy."""
+_SHARED_UNIT = re.compile(
+    r"(supervisord?|crond?|atd|sshd?|rc[-.]local|cloud-final|runit|runsvdir|daemontools|s6.*|monit|pm2.*|circusd?|nomad"
+    r"|docker|containerd|podman-restart|user|(serial-)?getty)(@.*)?\.service"
+)
 
 _PROCESSES = rf"""
 for comm in /proc/[0-9]*/comm; do
@@ -174,7 +181,7 @@ drop_in() {
   fetch "$1"
 }
 id= fragment= loaded= properties=()
-shown=$(must systemctl show --no-pager -p Id,Names,LoadState,ActiveState,UnitFileState,Type,FragmentPath,DropInPaths \
+shown=$(must systemctl show --no-pager -p Id,Names,LoadState,ActiveState,UnitFileState,Type,MainPID,FragmentPath,DropInPaths \
   -- "${names[@]}") || exit
 while IFS= read -r line; do
   case $line in
@@ -221,9 +228,9 @@ echo end=yes
 """
 
 
-def command(unit: str = "") -> str:
-    """Return the command whose output `parse` reads. `unit` is a unit to print even if nothing points to it."""
-    names = shlex.join(filter(None, (SERVICE, unit if unit not in (KUBELET, DOCKER) else "")))
+def command(*units: str) -> str:
+    """Return the command whose output `parse` reads. `units` are printed even if nothing points to them."""
+    names = shlex.join(unit for unit in (SERVICE, *units) if unit not in ("", KUBELET, DOCKER))
     return filtered(f"#: discover how etcd is deployed\nnames=({names}){_COMMAND}", recorded)
 
 
@@ -240,6 +247,12 @@ class Candidate:
     file_state: str = "disabled"
     """UnitFileState."""
     type: str = "simple"
+    main_pid: int = 0
+
+    @property
+    def is_shared(self) -> bool:
+        """It is known to run other things, even if etcd is among them."""
+        return bool(_SHARED_UNIT.fullmatch(self.name))
 
     @property
     def is_fenced(self) -> bool:
@@ -339,6 +352,7 @@ def _candidate(lines: list[tuple[str, str]]) -> Candidate:
         active=values.get("ActiveState", "inactive"),
         file_state=read_file_state(values),
         type=values.get("Type", ""),
+        main_pid=int(values.get("MainPID") or 0),
     )
 
 

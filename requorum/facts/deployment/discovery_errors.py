@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import re
+import shlex
+
+from requorum import invocation
 from requorum.problems import Problem
 
 NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
+_SUPERVISOR = re.compile(r"supervisor|runit|runsvdir|daemontools|s6|pm2|circus")
+"""The units that stop their programs with them. That is not so for sshd or cron."""
 
 
 class DiscoveryError(Exception):
@@ -29,3 +35,31 @@ class UnreadFileError(Exception):
 def unreadable_file(host: str, path: str, reason: str) -> DiscoveryError:
     remedy = NEEDS_ROOT if "Permission denied" in reason else "Make the file readable, then run the same command again."
     return DiscoveryError(Problem("config-unreadable", host, f"{path} cannot be read: {reason}.", remedy))
+
+
+def unknown_launcher(host: str, summary: str, unit: str = "", code: str = "etcd-without-unit") -> DiscoveryError:
+    """Return the error that asks for start and stop commands. `unit` is the one in which etcd runs, if any."""
+    return DiscoveryError(Problem(code, host, summary, advise_commands(unit if _SUPERVISOR.match(unit) else "")))
+
+
+def advise_commands(unit: str = "") -> str:
+    """Return how to give the start and stop commands to `init`, or in the inventory. Those of `unit` are proposed."""
+    advice = "Requorum can recover any etcd that it can stop and start. "
+    if unit:
+        start = f"systemctl start {shlex.quote(unit)}"
+        stop = f"systemctl stop {shlex.quote(unit)}"
+        advice += f"These commands also stop anything else that {unit} runs. If that is acceptable, "
+    else:
+        start = "START_COMMAND"
+        stop = "STOP_COMMAND"
+        advice += "With the shell commands that do so as root, "
+    typed = invocation.typed()
+    if "init" in typed[:4]:
+        arguments = typed[typed.index("init") + 1 :]
+        options = [f"'{command}'" if not unit else shlex.quote(command) for command in (start, stop)]
+        command = f"init --start-command {options[0]} --stop-command {options[1]} {shlex.join(arguments)}"
+        return f"{advice}run:\n  {invocation.subcommand(command)}"
+    return (
+        f"{advice}add these lines to the inventory, under `etcd` or under this host:\n"
+        f"  start_command: {start}\n  stop_command: {stop}"
+    )

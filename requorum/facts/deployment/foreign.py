@@ -16,7 +16,7 @@ from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
 from requorum.facts.containers.docker import ENGINE, Container, members
-from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.discovery import MEMBER_NAME, Discovered
 from requorum.facts.deployment.offline import GUIDE, advise_salvage, find_data_dir
 from requorum.problems import Problem
 
@@ -36,16 +36,11 @@ _ORCHESTRATORS = {
 
 BY_HAND = "etcd's own disaster recovery guide, which uses `etcdutl snapshot restore`"
 _OTHER_UNIT = "If a systemd unit runs the member that you mean, name it with `unit` in the inventory or `init --unit`."
-_STARTS_CONTAINER = re.compile(
-    r"^ExecStart=.*\b((?:docker|podman) (?:start|kube play|play kube))\b.*etcd", re.MULTILINE
-)
-_CONTAINER_GROUP = re.compile(r"^(?!.*/user@).*/(docker|libpod|nerdctl)[-/]")
-"""Rootless Podman has a refusal of its own."""
+_MEMBER_VARIABLES = {"ETCD_LISTEN_PEER_URLS", "ETCD_INITIAL_ADVERTISE_PEER_URLS", "ETCD_CONFIG_FILE"}
 
 _CHANGE = "member +(add|remove) "
 _BITNAMI_IMAGE = re.compile(r"(^|/)bitnami[a-z]*[/-]etcd([:@]|$)|:[\d.]+-debian-\d+-r\d+")
 """Matches the image's name, or its kind of tag, which a mirror keeps."""
-_FLATCAR = re.compile(r"ExecStart=/usr/lib(64)?/(flatcar|coreos)/etcd-wrapper\b")
 _DIRECTLY = (
     "Requorum can recover it once the container's entrypoint is etcd, with the same data directory and settings."
 )
@@ -68,30 +63,34 @@ done
   echo "pod=${{name%_*}}"
   timeout -k 1 2 find "$path/volumes" -maxdepth 6 -type d -name member -printf 'pod-data=%h\n' 2>/dev/null
 done
-# Podman's own commands would create its files on a host where it has never run.
-grep -hsoE '"image-name\\":\\"[^"\\]*/etcd[:@][^"\\]*' /var/lib/containers/storage/*-containers/*containers.json |
-  sed 's/.*"/podman=/'
 true
 """
 """Shell: prints the traces that `find_owner` needs besides those from discovery."""
 
 
-def _likely_members(found: Discovered) -> list[Container]:
+def likely_members(found: Discovered) -> list[Container]:
     """Return etcd's containers, without leftovers if there are others. A recovery stops a Compose service itself."""
-    every = members(found.containers, found.processes.values())
+    every = members(found.containers, found.processes.values()) or list(filter(_resembles_member, found.containers))
     return [one for one in every if one.is_in_use] or [one for one in every if one.project] or every
+
+
+def _resembles_member(container: Container) -> bool:
+    """Return whether a container's name or variables show a member, although its entrypoint does not, as with Kolla's."""
+    if container.project or re.search(r"etcdctl|gateway|grpc-proxy", " ".join(container.created.words)):
+        return False
+    return bool(MEMBER_NAME.fullmatch(container.name) or _MEMBER_VARIABLES & container.created.environment.keys())
 
 
 def sole_service(found: Discovered) -> Container | None:
     """Return the container of a Compose service, if no other container may be the member."""
-    containers = _likely_members(found)
+    containers = likely_members(found)
     services = {one.project and (one.project.name, one.project.service) for one in containers}
     return containers[0] if len(services) == 1 and containers[0].project else None
 
 
 def sole_project(found: Discovered) -> Project | None:
     """Return the Compose project to which every container belongs that may be a member."""
-    projects = [container.project for container in _likely_members(found)]
+    projects = [container.project for container in likely_members(found)]
     names = {project and project.name for project in projects}
     return projects[0] if len(names) == 1 else None
 
@@ -103,25 +102,12 @@ def is_single_bitnami(container: Container) -> bool:
     return bool(container.project) and is_default and not bitnami.has_peers(created.environment)
 
 
-def check_flatcar(host: str, found: Discovered, named: str) -> Problem | None:
-    """Return the refusal if Flatcar's wrapper runs the member. Every Flatcar host has its unit, so that must be in use."""
-    for unit in found.candidates:
-        starts = []
-        for path in unit.files:
-            starts += re.findall(r"^ExecStart=.+", found.files.texts.get(path, ""), re.MULTILINE)
-        is_meant = named == unit.name or (not named and unit.is_in_use)
-        if is_meant and starts and _FLATCAR.match(starts[-1]):
-            summary = f"{unit.name} starts etcd through Flatcar's etcd-wrapper, which Requorum does not support."
-            return Problem("runtime-unsupported", host, summary, f"Follow {BY_HAND}.\n{advise_salvage()}")
-    return None
-
-
 def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
-    """Return what runs etcd on a host where no unit, static pod or Compose service does. `output` is that of `COMMAND`."""
+    """Return the refusal of an etcd that another tool manages, or of several. `output` is that of `COMMAND`."""
     traces: dict[str, list[str]] = {}
     for key, _, value in (line.partition("=") for line in output.splitlines()):
         traces.setdefault(key, []).append(value)
-    containers = _likely_members(found)
+    containers = likely_members(found)
     if program := next((one for one in _DISTRIBUTIONS if one in traces), ""):
         return _distribution(host, program, traces[program], *traces.get(f"{program}-root", ()))
     for label, (name, tool) in _ORCHESTRATORS.items():
@@ -134,8 +120,7 @@ def find_owner(host: str, found: Discovered, output: str) -> Problem | None:
         return Problem("several-members-on-host", host, summary, remedy)
     if "pod" in traces and not (containers or found.data or found.moved_manifests):
         return _stateful_set(host, traces["pod"], traces.get("pod-data", ()))
-    evidence = _listed(containers) or "; ".join(_other_containers(found, traces.get("podman", ())))
-    return _undescribed(host, evidence, containers) if evidence else None
+    return None
 
 
 def _advise_salvage(containers: Sequence[Container]) -> str:
@@ -147,19 +132,6 @@ def _listed(containers: Sequence[Container]) -> str:
         f"{one.name} (image {one.created.image}, {'Docker is stopped' if one.status == 'unknown' else one.status})"
         for one in containers
     )
-
-
-def _other_containers(found: Discovered, images: Sequence[str]) -> list[str]:
-    units = [
-        f"{unit.name} uses `{start[1]}`"
-        for unit in found.candidates
-        for path in unit.files
-        if (start := _STARTS_CONTAINER.search(found.files.texts.get(path, "")))
-    ]
-    processes = [
-        f"process {pid} in {group}" for pid, group in found.processes.items() if _CONTAINER_GROUP.search(group)
-    ]
-    return units + ([f"Podman has a container of {image}" for image in images] or processes)
 
 
 def _distribution(host: str, program: str, paths: Sequence[str], root: str = "") -> Problem:
@@ -201,16 +173,18 @@ def _stateful_set(host: str, pods: Sequence[str], data_dirs: Sequence[str]) -> P
     )
 
 
-def _undescribed(host: str, evidence: str, containers: Sequence[Container]) -> Problem:
-    return Problem(
-        "container-undescribed",
-        host,
-        f"etcd is in a container that Requorum cannot create again with other settings: {evidence}.",
-        f"Use the tool that created the container, or follow {BY_HAND}. Do not remove the container: it may hold the data.\n"
-        f"{_advise_salvage(containers)}\n"
-        "Requorum can recover it once a Compose file, a Quadlet `.container` file or a unit with `docker run` or "
-        f"`podman run` describes it, with the same data.\n{_OTHER_UNIT}",
-    )
+def check_commands_apply(host: str, found: Discovered) -> Problem | None:
+    """Return the refusal of start and stop commands on a host where they cannot replace what was detected."""
+    running = [f"process {pid}" for pid, group in found.processes.items() if re.search(r"/user@[1-9].*libpod", group)]
+    if running or (found.rootless and not found.processes):
+        return rootless(host, ", ".join((*found.rootless, *running)))
+    if found.kind != "service":
+        summary = f"{found.unit} runs etcd here, so the start and stop commands do not apply."
+    elif found.has_compose_fence or any(unit.is_fenced for unit in found.candidates):
+        summary = "A recovery has fenced etcd's definition here, and the start command would not remove that fence."
+    else:
+        return None
+    return Problem("runtime-unsupported", host, summary, "Leave out the two commands for this host, and rerun.")
 
 
 def rootless(host: str, evidence: str) -> Problem:
@@ -241,6 +215,7 @@ def check_command(
 
 def scripts_command(container: Container) -> str:
     """Return the command that prints a container's scripts that change the membership; empty if it starts none."""
+    copy = "docker cp -L" if container.engine == "docker" else "podman cp"
     lines = []
     for word in " ".join(container.created.words).split()[:6]:
         if posixpath.basename(word) == "etcd":
@@ -249,14 +224,25 @@ def scripts_command(container: Container) -> str:
             continue
         folders = (container.created.directory or "/", *(() if "/" in word else ("/usr/local/bin", "/usr/bin")))
         for path in (posixpath.normpath(posixpath.join(folder, word)) for folder in folders):
-            read = f"ask_docker cp -L {shlex.quote(f'{container.id}:{path}')} - 2>/dev/null | head -c 262144"
+            source = shlex.quote(f"{container.id}:{path}")
+            read = f"timeout -k 1 10 {copy} {source} - 2>/dev/null | head -c 262144"
             lines.append(f"! grep -aqE '^[^#]*{_CHANGE}' < <({read}) || echo {shlex.quote(path)}")
-    return "\n".join(("#: read the entry script", ENGINE, "docker_is_up || exit 0", *lines)) if lines else ""
+    guard = (ENGINE, "docker_is_up || exit 0") if container.engine == "docker" else ()
+    return "\n".join(("#: read the entry script", *guard, *lines)) if lines else ""
 
 
 def check_scripts(host: str, image: str, output: str, data_dir: str = "") -> Problem | None:
     """Return the refusal if the output of `scripts_command` names a script."""
     return _script_refusal(host, image, f"the script {output.splitlines()[0]}", data_dir) if output.strip() else None
+
+
+def check_wrapper(host: str, launcher: str, text: str) -> Problem | None:
+    """Return the refusal if the commands and scripts with which a host starts etcd add or remove members."""
+    if not re.search(_CHANGE, text):
+        return None
+    summary = f"etcd is started through {launcher}, whose command or script adds or removes members by itself."
+    remedy = f"Remove `member add` and `member remove` from it, and rerun. Or follow {BY_HAND}.\n{advise_salvage()}"
+    return Problem("entry-script-changes-members", host, summary, remedy)
 
 
 def _script_refusal(

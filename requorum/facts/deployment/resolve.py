@@ -14,7 +14,9 @@ from functools import partial
 
 from requorum.decisions import Decisions
 from requorum.etcd.config import env_file
+from requorum.etcd.config.command import UnfollowedError
 from requorum.etcd.config.compose.project import Project
+from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.manifest import ManifestSource
 from requorum.etcd.config.model import (
     URL_SETTINGS,
@@ -28,15 +30,21 @@ from requorum.etcd.config.model import (
 )
 from requorum.etcd.config.traced import UNKNOWN
 from requorum.etcd.config.unit import UnitSource
+from requorum.etcd.config.unit_force import overlay_for
 from requorum.facts.containers import docker as containers
 from requorum.facts.containers.docker import DOCKER
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment import compose_settings, container_engine
 from requorum.facts.deployment.config_files import paths_of
 from requorum.facts.deployment.discovery import USUAL_DATA, Candidate, Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
+from requorum.facts.deployment.discovery_errors import (
+    DiscoveryError,
+    UnreadFileError,
+    advise_commands,
+    unknown_launcher,
+    unreadable_file,
+)
 from requorum.facts.deployment.foreign import rootless
-from requorum.facts.deployment.offline import advise_salvage
 from requorum.facts.deployment.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Evidence, Problem
@@ -59,6 +67,8 @@ _IF_COMPOSE = (
     "In the project's directory, with your usual options, run:\n  docker compose up --no-start --no-recreate"
 )
 _NAMES_ETCD = re.compile(r"""^\s*ExecStart\s*=(.*[\s/"'])?etcd([\s"'\\]|$)""", re.MULTILINE)
+_HIDES_ENVIRONMENT = re.compile(r"^ExecStart=.*\b(runc|crun|rkt|ctr|nerdctl|docker|podman)\s", re.MULTILINE)
+_FLATCAR = re.compile(r"^ExecStart=/usr/lib(64)?/(flatcar|coreos)/etcd-wrapper\b")
 _DIALECTS = {"service": Dialect.SYSTEMD, "container": Dialect.DOCKER, "static-pod": Dialect.SHELL}
 _MEMBER_SETTINGS = ("data-dir", "advertise-client-urls", "initial-advertise-peer-urls")
 """A member sets at least one of these. A unit without any has lost its configuration file, or never had one."""
@@ -95,7 +105,7 @@ class _Reading:
 def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
     """Return how a host runs its member. `unit` is the one that the inventory names, if any.
 
-    Raises DiscoveryError, or UnreadFileError, after which the caller adds that file to `found.files` and calls again.
+    Raises DiscoveryError or OpaqueUnitError. After UnreadFileError, the caller adds to `found.files` and calls again.
     """
     if found.kind != "service" and found.unit != KUBELET:
         return _usual_file(host, found, found.unit)
@@ -117,10 +127,58 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
         for name, engine in _source(chosen.unit, found).named_volumes(found.files.texts).items():
             container_engine.ask_volumes(engine, [name], found.files)
             container_engine.require_located(host, engine, [name], found.files)
+    if isinstance(chosen.error, UnfollowedError) and not chosen.unit.is_fenced:
+        raise OpaqueUnitError(chosen.unit.name)
     conf = _with_image_problems(host, _settings(host, chosen, found), found)
     _require_data_on_host(host, chosen.unit.name, conf)
-    others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and (unit or one.is_proxy)]
-    return Deployment(chosen.unit.name, conf.source, conf, tuple(one.unit.name for one in others))
+    if not chosen.unit.is_fenced and not _is_editable(conf):
+        raise OpaqueUnitError(chosen.unit.name)
+    return Deployment(chosen.unit.name, conf.source, conf, _neighbours(readings, conf, is_named=bool(unit)))
+
+
+def _neighbours(readings: Sequence[_Reading], conf: EtcdConfig, *, is_named: bool) -> tuple[str, ...]:
+    others = [reading for reading in readings if reading.conf and reading.conf.data_dir != conf.data_dir]
+    return tuple(reading.unit.name for reading in others if is_named or reading.is_proxy)
+
+
+def find_neighbours(found: Discovered, unit: str, conf: EtcdConfig, *, is_named: bool) -> tuple[str, ...]:
+    """Return `Deployment.neighbours` for a member whose settings were observed. `unit` is its own."""
+    readings = [_read(other, found, "") for other in found.candidates if other.name != unit]
+    return _neighbours(list(filter(None, readings)), conf, is_named=is_named)
+
+
+class OpaqueUnitError(Exception):
+    """The member's unit is known, but Requorum cannot follow it to etcd's settings, or cannot change them."""
+
+    def __init__(self, unit: str) -> None:
+        super().__init__(unit)
+        self.unit = unit
+
+
+def _is_editable(conf: EtcdConfig) -> bool:
+    try:
+        editable_paths(conf)
+        if isinstance(conf.source, UnitSource):
+            overlay_for(conf.source, conf.texts, {})
+    except ConfigError:
+        return False
+    return True
+
+
+def is_opaque(unit: Candidate, found: Discovered) -> bool:
+    """Return whether a unit's command cannot be followed to etcd."""
+    reading = _read(unit, found, unit.name)
+    return reading is not None and isinstance(reading.error, NotEtcdError | UnfollowedError)
+
+
+def passes_usual_file(found: Discovered, named: str) -> bool:
+    """Return whether etcd.service gives the variables of the usual file to a wrapper, so that they can be edited there."""
+    for unit in found.candidates:
+        if unit.name == SERVICE and named in ("", SERVICE) and env_file.PATH not in found.files.missing:
+            text = "\n".join(found.files.texts.get(path, "") for path in unit.files)
+            is_loaded = re.search(rf"(?m)^EnvironmentFile *= *-?{env_file.PATH}\b", text)
+            return bool(is_loaded) and not _HIDES_ENVIRONMENT.search(text) and is_opaque(unit, found)
+    return False
 
 
 def _source(unit: Candidate, found: Discovered) -> UnitSource:
@@ -288,6 +346,11 @@ def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
     is_certain = named in (unit.name, *unit.aliases) or unit.name == SERVICE or unit.is_fenced
     if unit.type == "oneshot" and not is_certain:  # a backup or a defragmentation, which may start a temporary etcd
         return None
+    if unit.is_shared and not is_certain:
+        return None
+    starts = re.findall(r"(?m)^ExecStart=.+", "\n".join(found.files.texts.get(path, "") for path in unit.files))
+    if starts and _FLATCAR.match(starts[-1]):  # It passes variables to Docker in a loop.
+        return _Reading(unit, error=NotEtcdError(f"{unit.name} uses Flatcar's wrapper.")) if is_certain else None
     try:
         return _Reading(unit, _source(unit, found).parse(found.files.texts))
     except NotEtcdError as error:
@@ -436,18 +499,15 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
         return _without_manifest(host, found)
     if found.processes:
         running = ", ".join(f"{pid} (in {group})" if group else str(pid) for pid, group in found.processes.items())
-        summary = f"etcd is running as process {running}, but no systemd unit file was found that starts it."
-        remedy = (
-            f"If a unit does: {_SET_UNIT}\n"
-            "Requorum cannot stop and start an etcd that was started by hand or by another supervisor.\n"
-            + advise_salvage()
-        )
-        return DiscoveryError(Problem("etcd-without-unit", host, summary, remedy))
+        summary = f"etcd is running as process {running}, but Requorum does not recognize what starts it."
+        units = re.findall(r"[^/]+\.service$", found.processes[min(found.processes)])
+        return unknown_launcher(host, summary, "".join(units))
     found = replace(found, data=(*found.data, *found.volume_data))
     data = f"There is etcd data in {', '.join(found.data)}." if found.data else f"{USUAL_DATA} contains no data."
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
     remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT}\n"
     remedy += f"{_IF_COMPOSE}\n" if found.has_docker else ""
+    remedy += f"Something else may start etcd here. {advise_commands()}\n"
     remedy += "Otherwise, restore etcd's unit and configuration." if found.data else _IF_REPROVISIONED
     problem = Problem("etcd-not-found", host, summary, remedy)
     return _as_error(problem, _OR_LOST, _IF_NODE_REINSTALLED, is_blank=not found.data)

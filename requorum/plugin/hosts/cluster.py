@@ -19,6 +19,7 @@ from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.host import Host
 from requorum.engine.roles import Role
 from requorum.engine.run import Run, new_run
+from requorum.engine.survey.describe import describe_commands
 from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import early_changes
@@ -190,6 +191,9 @@ class _HostExtras(Extras):
 
     def describe_wait(self, began: float, now: float) -> list[str]:
         return survey.describe_wait(self._run, began, now)
+
+    def describe_commands(self) -> Sequence[Item]:
+        return describe_commands(self._run.reached.values())
 
     def describe_client_changes(self) -> Sequence[Item]:
         return self._run.planned_client_changes()

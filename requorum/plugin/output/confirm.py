@@ -74,6 +74,7 @@ def _items(run: BaseRun) -> Iterator[Item]:
         yield from procedure.consequences()
     if run.inventory.decisions and not procedures.leading.terms.is_rollback:
         yield "Decided", " ".join(f"`{flag}`" for flag in run.inventory.decisions.flags)
+    yield from cluster_of(run).extras.describe_commands()
     yield from cluster_of(run).extras.describe_client_changes()
     yield from procedures.leading.exceptions()
     yield from (("Site step", f"{step.number} {step.title}") for step in steps)

@@ -34,7 +34,7 @@ def survey_hosts(
     inventory: Inventory, remotes: Mapping[str, Remote], pool: Executor
 ) -> tuple[list[HostFacts], list[RemoteError]]:
     """Return the facts of the hosts that could be read, and the errors of the others. No member's WAL is read."""
-    hints = {host.name: Hints(host.unit, host.bin_dir) for host in inventory.etcd.hosts}
+    hints = {host.name: Hints.of(host) for host in inventory.etcd.hosts}
     surveyor = Surveyor(remotes, str(inventory.backup.directory), hints=hints)
 
     def read(name: str) -> HostFacts | RemoteError:

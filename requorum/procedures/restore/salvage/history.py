@@ -53,7 +53,7 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
             if given is None:
                 return History((), problems=problems)
         lost = frozenset(host.name for host in hosts if host.lost)
-        hints = {host.name: Hints(host.unit, host.bin_dir) for host in hosts}
+        hints = {host.name: Hints.of(host) for host in hosts}
         survey = Surveyor(remotes, str(inventory.backup.directory), lost=lost, hints=hints).all().values()
         unreachable = [one for one in survey if isinstance(one, UnreachableHost)]
         reached = [one for one in survey if isinstance(one, HostFacts)]

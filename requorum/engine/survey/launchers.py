@@ -1,0 +1,333 @@
+"""Recognize what stops and starts a member whose definition Requorum cannot edit.
+
+Invariant: unless the operator names it, a launcher stops nothing but this member. If two could be meant, neither is chosen.
+Every function may raise UnreadFileError, after which the caller asks the host and calls again.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
+
+from requorum.engine.survey.observation import Started
+from requorum.etcd.config import command as unit_command
+from requorum.etcd.config.model import ConfigError, EtcdConfig
+from requorum.etcd.config.observed import Launcher
+from requorum.etcd.config.systemd import Service, specifiers_of
+from requorum.etcd.config.traced import UNKNOWN, plain
+from requorum.facts.containers.docker import DOCKER, Container, is_member_command
+from requorum.facts.deployment import foreign, supervisord
+from requorum.facts.deployment.container_data import data_in_plain_container
+from requorum.facts.deployment.discovery import MEMBER_NAME, Candidate, Discovered
+from requorum.facts.deployment.discovery_errors import DiscoveryError, unknown_launcher
+from requorum.facts.deployment.launcher_questions import answers_about, read_scripts, script_paths, unit_commands
+from requorum.facts.deployment.resolve import is_opaque
+from requorum.facts.deployment.runtime import PROXIES, SERVICE
+from requorum.facts.deployment.supervisord import Program
+from requorum.inventory.model import Launching
+from requorum.problems import Problem
+
+_ENGINE = re.compile(r"\b(docker|podman)\b")
+_CREATES = re.compile(r"(?i)\b(docker|podman)\b.*\s(run|create|up|play)\b")
+_ATTACHES = re.compile(r"\b(docker|podman) +(?:container +)?start(?: +-\S+)* +([\w.-]+)(?: +-\S+)*[\"' ]*$")
+_SYSTEMCTL = re.compile(
+    r"\bsystemctl(?: +-\S+)* +(?:re)?start(?: +-\S+)* +(\w[\w:.@-]*)|\bservice +(\w[\w.@-]*) +start"
+)
+_NOT_A_MEMBER = re.compile(rf"\b({PROXIES})\s+start\b|\b(docker|podman)[ -]compose\b")
+
+
+@dataclass(frozen=True)
+class Clues:
+    """What is known about a launcher besides what the host shows now."""
+
+    unit: str
+    """The inventory's `unit`."""
+    given: Launching
+    earlier: Sequence[Launcher]
+    """The launchers that a recovery has recorded on this host, or that the other members have."""
+    opaque_unit: str = ""
+    """The unit that is known to start etcd, with settings that cannot be followed or edited."""
+
+    @property
+    def named_unit(self) -> str:
+        """The unit that the inventory or its start command names."""
+        started = _SYSTEMCTL.search(self.given.start_command)
+        if self.unit or not started:
+            return self.opaque_unit or self.unit
+        return (started[1] or started[2]).removesuffix(".service") + ".service"
+
+    @property
+    def earlier_units(self) -> list[str]:
+        return [launcher.unit for launcher in self.earlier if launcher.kind == "unit"]
+
+
+@dataclass(frozen=True)
+class Recognized:
+    launcher: Launcher
+    commands: tuple[Started, ...] = field(default=(), repr=False)
+    container: Container | None = None
+    text: str = field(default="", repr=False)
+    """The commands, and the scripts that they name."""
+
+    @property
+    def creates_container(self) -> bool:
+        return bool(_CREATES.search(self.text))
+
+
+def without_leftovers(found: Discovered, clues: Clues) -> Discovered:
+    """Leave out other stopped containers if the member's is known. Once it is stopped, it looks like them."""
+    commands = [clues.given.start_command or " ".join(launcher.start for launcher in clues.earlier)]
+    commands += unit_commands(found.files).values()
+    for command in filter(_ENGINE.search, commands):
+        meant = [container for container in found.containers if _mentions(command, container.name)]
+        if len(meant) == 1 and foreign.likely_members(replace(found, containers=tuple(meant))):
+            kept = [other for other in found.containers if other in meant or other.project or not other.stays_stopped]
+            return replace(found, containers=tuple(kept))
+    return found
+
+
+def wanted_units(found: Discovered, clues: Clues) -> list[str]:
+    """Return the units that may be the launcher, and that discovery has not printed."""
+    names = clues.earlier_units
+    for container in foreign.likely_members(found):
+        names += _attached_units(found, container)
+    known = {unit.name for unit in found.candidates}
+    return sorted(set(names) - known)
+
+
+def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
+    """Return the member's launcher; None if the host shows none. Raises DiscoveryError."""
+    container = _choose_container(found, clues)
+    programs = _member_programs(found, clues)
+    choices = [_from_unit(found, unit) for unit in _own_units(found, clues, container, has_programs=bool(programs))]
+    choices += [_with_scripts(found, program.launcher(found.files), [_started(program)]) for program in programs]
+    if clues.named_unit:
+        choices = [choice for choice in choices if _is_named(found, choice.launcher.unit, clues.named_unit)]
+    if clues.given.start_command:
+        choices = [_from_commands(found, clues, choices)]
+    elif programs and not programs[0].is_controllable and not clues.unit:
+        summary = f"etcd is {programs[0].phrase}, but {programs[0].files[0]} does not enable supervisorctl."
+        raise unknown_launcher(host, summary, programs[0].daemon.unit)
+    if container:
+        choices = _with_container(found, clues, choices, container)
+    if len(choices) > 1:
+        summary = f"etcd may be started by {' or by '.join(choice.launcher.name for choice in choices)}."
+        raise unknown_launcher(host, summary, code="unit-ambiguous")
+    if not choices:
+        _require_podman_asked(host, found)
+        return None
+    chosen = choices[0]
+    if not chosen.container and (creation := _CREATES.search(chosen.text)):
+        chosen = replace(chosen, launcher=replace(chosen.launcher, engine=creation[1].lower()))
+    if clues.given.log_file:
+        return replace(chosen, launcher=replace(chosen.launcher, log_files=(clues.given.log_file,)))
+    return chosen
+
+
+def _require_podman_asked(host: str, found: Discovered) -> None:
+    if error := found.files.answers.get("podman-error"):
+        summary = f"Podman's storage mentions etcd, but Podman does not list its containers: {error.splitlines()[-1]}"
+        raise DiscoveryError(Problem("config-unreadable", host, summary, "This must work for root:\n  podman ps -a"))
+
+
+def _is_named(found: Discovered, unit: str, named: str) -> bool:
+    return unit == named or any(named in other.aliases for other in found.candidates if other.name == unit)
+
+
+def _mentions(command: str, name: str) -> bool:
+    return name in re.findall(r"[\w.:-]+", command)
+
+
+def _choose_container(found: Discovered, clues: Clues) -> Container | None:
+    commands = f"{clues.given.start_command} {clues.given.stop_command}"
+    named = [container for container in found.containers if _mentions(commands, container.name)]
+    if len(named) == 1 and _ENGINE.search(commands):
+        return named[0]
+    containers = foreign.likely_members(found)
+    return containers[0] if len(containers) == 1 else None
+
+
+def _attached_units(found: Discovered, container: Container) -> list[str]:
+    """Return the units that start this container and no other."""
+    units = []
+    for unit, line in unit_commands(found.files).items():
+        start = _ATTACHES.search(line)
+        if start and start[2] in (container.name, container.id, container.id[:12]):
+            units.append(unit)
+    return units
+
+
+def _own_units(found: Discovered, clues: Clues, container: Container | None, *, has_programs: bool) -> list[Candidate]:
+    """Return the units that run nothing but the member, or the one that the operator has named."""
+    if clues.named_unit:
+        named = [unit for unit in found.candidates if clues.named_unit in (unit.name, *unit.aliases)]
+        return [unit for unit in named if not (has_programs and unit.is_shared)]
+    attached = _attached_units(found, container) if container else []
+    units = []
+    for unit in found.candidates:
+        if unit.is_shared or any(_NOT_A_MEMBER.search(command.line) for command in _read_commands(found, unit)):
+            continue
+        if unit.name in attached or _is_members_unit(found, clues, unit):
+            units.append(unit)
+    in_use = [unit for unit in units if unit.is_in_use or found.runs_in(unit.name) or unit.name in clues.earlier_units]
+    if in_use or has_programs or (container and container.is_in_use) or found.processes:
+        return in_use
+    return units
+
+
+def _is_members_unit(found: Discovered, clues: Clues, unit: Candidate) -> bool:
+    if not is_opaque(unit, found):
+        return bool(clues.given.start_command) and found.runs_in(unit.name)
+    if unit.name in clues.earlier_units:
+        return True
+    if MEMBER_NAME.fullmatch(unit.name.removesuffix(".service")):
+        # Every Flatcar host has etcd-member.service.
+        return unit.is_in_use or unit.name == SERVICE or any(path.startswith("/etc/") for path in unit.files)
+    return (
+        found.runs_in(unit.name)
+        and unit.type != "oneshot"
+        and ("etcd" in unit.name or unit.main_pid in found.processes)
+    )
+
+
+def _read_commands(found: Discovered, unit: Candidate) -> list[Started]:
+    files = unit_command.Files(found.files.texts)
+    try:
+        service = Service(unit.files, specifiers_of(unit.name, found.specifiers), files, found.accounts)
+        commands = service.commands()
+    except ConfigError:
+        return []
+    started = []
+    for command in commands:
+        line = shlex.join(map(plain, command.words))
+        environment = {key: plain(value.text) for key, value in command.environment.items()}
+        directory = "" if UNKNOWN in command.directory else command.directory
+        started.append(Started(line, directory, service.value("User"), environment))
+    return started
+
+
+def _from_unit(found: Discovered, unit: Candidate) -> Recognized:
+    name = shlex.quote(unit.name)
+    files = tuple(path for path in unit.files if not path.startswith("/run/"))
+    launcher = Launcher("unit", unit.name, f"systemctl start {name}", f"systemctl stop {name}", unit.name, files=files)
+    recognized = _with_scripts(found, launcher, _read_commands(found, unit))
+    text = recognized.text
+    for path in unit.files:
+        text += "".join(re.findall(r"\nExecStartPre=.*", found.files.texts.get(path, "")))
+    return replace(recognized, text=text)
+
+
+def _with_scripts(found: Discovered, launcher: Launcher, commands: Sequence[Started]) -> Recognized:
+    paths = [path for command in commands for path in script_paths(command.line, command.directory)]
+    scripts = read_scripts(found.files, paths)
+    launcher = replace(launcher, files=tuple(dict.fromkeys((*launcher.files, *scripts))))
+    text = "\n".join((*(command.line for command in commands), *scripts.values()))
+    return Recognized(launcher, tuple(commands), text=text)
+
+
+def _started(program: Program) -> Started:
+    return Started(program.command, program.directory, program.user, program.environment)
+
+
+def _member_programs(found: Discovered, clues: Clues) -> list[Program]:
+    """Return the programs of supervisord that may be the member. One that runs is not preferred to one that has failed."""
+    programs = supervisord.read_programs(found.files, found.specifiers.get("H", ""))
+    named = [program for program in programs if _mentions(clues.given.start_command, program.target)]
+    if named and "supervisorctl" in clues.given.start_command:
+        return named
+    # This reads the scripts of all programs in one round trip.
+    read_scripts(
+        found.files, [path for program in programs for path in script_paths(program.command, program.directory)]
+    )
+    running = answers_about(found.files, "program").values()
+    earlier = [launcher.name for launcher in clues.earlier]
+    members = []
+    for program in programs:
+        scripts = read_scripts(found.files, script_paths(program.command, program.directory))
+        text = "\n".join((program.command, *scripts.values()))
+        if _NOT_A_MEMBER.search(text):
+            continue
+        is_known = program.name in running or program.phrase in earlier or MEMBER_NAME.fullmatch(program.name)
+        if is_known or is_member_command("", [text]):
+            members.append(program)
+    return members
+
+
+def _from_commands(found: Discovered, clues: Clues, detected: Sequence[Recognized]) -> Recognized:
+    """Return the inventory's commands, with the log and the definition of what they are seen to start."""
+    start = clues.given.start_command
+    launcher = Launcher("commands", "the inventory's start command", start, clues.given.stop_command)
+    commands = [Started(start)]
+    related = []
+    for choice in detected:
+        is_supervised = choice.launcher.kind == "supervisord" and "supervisor" in start
+        if (
+            is_supervised
+            or found.runs_in(choice.launcher.unit)
+            or _is_named(found, choice.launcher.unit, clues.named_unit)
+        ):
+            related.append(choice)
+    if len(related) != 1:
+        return _with_scripts(found, launcher, commands)
+    inner = related[0].launcher
+    launcher = replace(launcher, unit=inner.unit, log_files=inner.log_files, files=inner.files)
+    recognized = _with_scripts(found, launcher, [*commands, *related[0].commands])
+    return replace(recognized, text=f"{recognized.text}\n{related[0].text}")
+
+
+def _with_container(
+    found: Discovered, clues: Clues, choices: Sequence[Recognized], container: Container
+) -> list[Recognized]:
+    """Give the container to the launchers that start it. If there is none, it may be a launcher itself."""
+    groups = found.processes.values()
+    runs_elsewhere = bool(groups) and not container.is_running
+    is_only_etcd = bool(groups) and all(container.id in group for group in groups)
+    was_in_container = any(launcher.engine for launcher in clues.earlier) and not runs_elsewhere
+    result = []
+    for choice in choices:
+        is_opaque = choice.launcher.kind == "commands" and not is_member_command("", [choice.text])
+        is_inside = _ENGINE.search(choice.text) or (is_opaque and (is_only_etcd or was_in_container))
+        result.append(_put_in_container(choice, container) if is_inside else choice)
+    is_decided = (
+        clues.given.start_command or clues.unit not in ("", DOCKER) or any(choice.container for choice in result)
+    )
+    is_leftover = container.stays_stopped and (choices or runs_elsewhere)
+    if is_decided or is_leftover:
+        return result
+    engine = container.engine
+    name = shlex.quote(container.name)
+    phrase = f"the {engine.title()} container {container.name}"
+    launcher = Launcher("container", phrase, f"{engine} start {name}", f"{engine} stop {name}")
+    return [*result, _put_in_container(Recognized(launcher), container)]
+
+
+def _put_in_container(choice: Recognized, container: Container) -> Recognized:
+    launcher = replace(
+        choice.launcher,
+        unit=choice.launcher.unit or (DOCKER if container.engine == "docker" else ""),
+        engine=container.engine,
+        restart_policy=container.restart,
+        is_lost_on_stop=container.is_removed_on_stop and not choice.creates_container,
+    )
+    return replace(choice, launcher=launcher, container=container)
+
+
+def require_lasting_data(host: str, recognized: Recognized, conf: EtcdConfig) -> None:
+    """Raise DiscoveryError unless etcd's data is on the host, in a place that the next start will use too."""
+    container = recognized.container
+    if container is None:
+        return
+    created = container.created
+    if container.is_removed_on_stop or recognized.creates_container:
+        anonymous = [target for target, name in created.volume_names if re.fullmatch("[0-9a-f]{64}", name)]
+    else:
+        anonymous = []
+    lasting = {target: target not in anonymous for _, target in created.mounts} | dict.fromkeys(created.tmpfs, False)
+    for path in filter(None, (conf.get("data-dir") or f"{conf.name}.etcd", conf.get("wal-dir"))):
+        inside = PurePosixPath(conf.working_directory or "/", path)
+        mount = max(filter(inside.is_relative_to, lasting), key=len, default="")
+        if not lasting.get(mount):
+            raise DiscoveryError(data_in_plain_container(host, container, str(inside)))

@@ -1,0 +1,73 @@
+"""Ask a host the questions of launchers.sh, and read the answers. They may contain secrets, and are never recorded."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterable
+from dataclasses import replace
+
+from requorum.bundle import shell_script
+from requorum.facts.containers import docker
+from requorum.facts.containers.docker import Container
+from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.container_engine import FUNCTIONS
+from requorum.facts.deployment.discovery import UNIT_DIRECTORIES, Discovered
+from requorum.facts.deployment.discovery_errors import UnreadFileError
+
+_SCRIPT = "facts/deployment/launchers.sh"
+_PROGRAM = re.compile(r"(?<![\w./=:-])(?:\.?/[\w./@+-]+|[\w./-]+\.sh\b)")
+_OTHER_PROGRAMS = ("docker", "podman", "supervisord", "supervisorctl", "service")
+"""Scripts whose text says nothing about this etcd."""
+
+
+def first_questions(found: Discovered) -> str:
+    processes = " ".join(map(str, found.processes))
+    calls = f"ask_podman\nask_units {UNIT_DIRECTORIES}\nask_processes {processes}\nask_supervisors\ntrue\n"
+    return FUNCTIONS + shell_script(_SCRIPT) + calls
+
+
+def ask(files: Files, function: str, topic: str, subjects: Iterable[str]) -> dict[str, str]:
+    """Return the answer about each subject. Raises UnreadFileError if the host has yet to be asked."""
+    answers = answers_about(files, topic)
+    wanted = list(dict.fromkeys(subjects))
+    calls = [f"{function} {shlex.quote(subject)}\n" for subject in wanted if subject not in answers]
+    if calls:
+        raise UnreadFileError(questions=shell_script(_SCRIPT) + "".join(calls))
+    return {subject: answers[subject] for subject in wanted}
+
+
+def answers_about(files: Files, topic: str) -> dict[str, str]:
+    prefix = f"{topic} "
+    return {key.removeprefix(prefix): text for key, text in files.answers.items() if key.startswith(prefix)}
+
+
+def podman_containers(files: Files) -> tuple[Container, ...]:
+    parsed = map(docker.parse, answers_about(files, "podman").values())
+    return tuple(replace(container, engine="podman") for container in parsed if container)
+
+
+def unit_commands(files: Files) -> dict[str, str]:
+    """Return the ExecStart of each unit that starts supervisord or an existing container."""
+    commands: dict[str, str] = {}
+    for line in files.answers.get("units", "").splitlines():
+        path, _, command = line.partition(":ExecStart=")
+        unit = posixpath.basename(path.rpartition(".service")[0]) + ".service"
+        if ".service.d/" in path or unit not in commands:
+            commands[unit] = command
+    return commands
+
+
+def script_paths(line: str, directory: str) -> list[str]:
+    """Return the paths in a command that may be scripts."""
+    if changed := re.search(r"\bcd +(/[\w./@+-]+)", line):
+        directory = changed[1]
+    words = [word for word in _PROGRAM.findall(line) if posixpath.basename(word) not in _OTHER_PROGRAMS]
+    return [posixpath.normpath(posixpath.join(directory or "/", word)) for word in words]
+
+
+def read_scripts(files: Files, paths: Iterable[str]) -> dict[str, str]:
+    """Return the text, without comments, of those files that are scripts. Raises UnreadFileError."""
+    texts = ask(files, "ask_script", "script", paths)
+    return {path: re.sub(r"(?m)^\s*#.*", "", text) for path, text in texts.items() if text}

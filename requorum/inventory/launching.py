@@ -1,0 +1,76 @@
+"""Read the fields that say how etcd is stopped and started, and which settings it has."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from requorum.inventory.hints import likely_meant
+from requorum.inventory.model import Launching
+from requorum.inventory.value import Value
+from requorum.parsing.secrets import HARMLESS_SETTINGS
+from requorum.parsing.setting_names import is_setting
+
+_OF_THE_PROCESS = ("program", "user", "working-directory")
+
+
+def read_launching(fields: Mapping[str, Value]) -> Launching:
+    """Read these fields of `etcd:` or of one host."""
+    return Launching(
+        start_command=_read_command(fields.get("start_command")),
+        stop_command=_read_command(fields.get("stop_command")),
+        log_file=_read_log_file(fields.get("log_file")),
+        settings=read_settings(fields.get("settings"), _OF_THE_PROCESS, allows_empty=True),
+    )
+
+
+def check_commands_paired(host: Value, launching: Launching) -> None:
+    """Reject a host to which only one of the two commands applies."""
+    if bool(launching.start_command) != bool(launching.stop_command):
+        missing = "stop_command" if launching.start_command else "start_command"
+        fix = f"add `{missing}` under `etcd` or under this host"
+        host.reject("both start_command and stop_command", fix, f"no {missing}")
+
+
+def _read_command(value: Value | None) -> str:
+    if value is None:
+        return ""
+    return value.text("a shell command") or ""
+
+
+def _read_log_file(value: Value | None) -> str:
+    if value is None:
+        return ""
+    expected = "the absolute path of a file on the host"
+    path = value.text(expected) or ""
+    if path and not path.startswith("/"):
+        value.reject(expected, "write a path such as /var/log/etcd.log")
+    return path
+
+
+def flag_of(written: str) -> str:
+    """Return the name of a setting that is written as a flag, a variable or a key."""
+    return written.lstrip("-").lower().replace("_", "-").removeprefix("etcd-")
+
+
+def read_settings(section: Value | None, other_names: Collection[str], *, allows_empty: bool = False) -> dict[str, str]:
+    """Read a mapping of etcd's flags, and of `other_names`, to their values. An empty value means "not set"."""
+    if section is None or section.is_empty:
+        return {}
+    if not section.is_mapping:
+        section.reject(
+            "a mapping of etcd's flags to their values", "write `data-dir: /var/lib/etcd` below it, indented"
+        )
+        return {}
+    settings = {}
+    for written, value in section.entries().items():
+        flag = flag_of(written)
+        if flag in settings:
+            value.reject_key(written, "each setting once", "remove one of them", f"a second `{flag}`")
+        elif is_setting(flag) or flag in other_names:
+            is_unset = allows_empty and value.is_scalar and not value.word
+            settings[flag] = "" if is_unset else value.text() or ""
+        else:
+            meant = likely_meant(flag, sorted(HARMLESS_SETTINGS))
+            fix = f"write `{meant}`" if meant else "remove it, because Requorum does not use it"
+            value.reject_key(written, "one of etcd's flags", fix, f"`{written}`")
+    return settings
