@@ -66,8 +66,8 @@ image_in_use() {{  # prints image $1, or the ID of the image of a container that
 with_docker() {{  # the same for Docker's overlay2 store; needs `containers.ENGINE`
   local layers
   docker_is_up && layers=$(ask_docker image inspect 2>/dev/null \
-    -f '{{{{with .GraphDriver.Data}}}}{{{{index . "UpperDir"}}}}:{{{{or (index . "LowerDir") ""}}}}{{{{end}}}}' -- "$(image_in_use "$1")") &&
-    [[ $layers == /* ]] && "$2" "${{layers%:}}"
+    -f '{{{{with .GraphDriver.Data}}}}{{{{index . "UpperDir"}}}}:{{{{or (index . "LowerDir") ""}}}}{{{{end}}}}' \
+    -- "$(image_in_use "$1")") && [[ $layers == /* ]] && "$2" "${{layers%:}}"
 }}
 with_image() {{  # calls function $2 with the root of image $1: one directory, or its layers from the top, joined by colons
   [[ -z $etcd_compose_service && $etcd_engine != docker ]] || {{ with_docker "$@"; return; }}

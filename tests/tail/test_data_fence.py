@@ -1,0 +1,80 @@
+"""Real etcd judges the fence, the stop and the start of the runtime that changes only data."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from requorum.runtimes.data_only.changes import PlaceFence, StartLauncher, StopLauncher
+from tests.unit.local_shell import LocalShell
+
+
+@pytest.mark.parametrize("has_member", [False, True])
+def test_etcd_exits_at_the_fence_without_touching_the_data(etcds, tmp_path, has_member):
+    if has_member:
+        (tmp_path / "member").mkdir()
+    (tmp_path / "proxy").touch()
+    before = sorted(tmp_path.rglob("*"))
+    for etcd in etcds:
+        command = ["unshare", "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "-", etcd.folder / "etcd"]
+        result = subprocess.run(
+            [*command, "--data-dir", tmp_path], capture_output=True, text=True, timeout=30, check=False
+        )
+        assert result.returncode != 0
+        assert "proxy" in result.stderr
+        assert sorted(tmp_path.rglob("*")) == before
+
+
+@pytest.fixture
+def run(etcds, tmp_path):
+    """Start etcd with a command, fence and stop it with another, and run a check. No other process is visible."""
+    programs = max(etcds, key=lambda etcd: etcd.version).folder
+    data = tmp_path / "data"
+    variables = {"etcd_launcher": "commands", "etcd_data_dir": str(data), "etcd_fence": f"{data}/proxy"}
+
+    def run(start, stop, check):
+        changes = {
+            "start": StartLauncher("host", start.format(etcd=f"{programs}/etcd --data-dir {data}"), stop, serves=False),
+            "fence": PlaceFence("host", f"{data}/proxy"),
+            "stop": QuickStop("host", command=stop),
+        }
+        for name, change in changes.items():
+            (tmp_path / name).write_text(change.script())
+        (tmp_path / "all").write_text(f"""set -e
+ip link set lo up
+for directory in /run /var/log; do mount -t tmpfs none $directory; done
+bash start
+bash fence
+bash stop && stopped=yes
+{check}""")
+        return LocalShell(alone=True, variables=variables).run(f"cd {tmp_path} && unshare --net bash all; exit")
+
+    return run
+
+
+class QuickStop(StopLauncher):
+    seconds = 8
+
+
+def test_a_supervisor_that_keeps_restarting_etcd_does_not_pass_the_fence(run):
+    result = run(
+        "while :; do {etcd}; echo >> /run/exits; done",
+        "kill $(pidof etcd); exit 3",
+        """[ "$stopped" ]; touch /run/exits /run/stopped
+until [ $(wc -l < /run/exits) -gt 5 ]; do bash stop | grep -q already; done
+[ -z "$(find data -newer /run/stopped)" ]""",
+    )
+    assert result.exit == 0, result.stderr
+
+
+def test_an_etcd_that_outlives_its_script_is_stopped(run):
+    result = run("echo $$ > /run/script; {etcd}; true", "kill $(cat /run/script)", '[ "$stopped" ] && ! pidof etcd')
+    assert result.exit == 0, result.stderr
+    assert "Sending SIGTERM" in result.stdout
+
+
+def test_a_stop_command_without_effect_fails_and_kills_nothing(run):
+    result = run("{etcd}", "true", '[ ! "$stopped" ] && pidof etcd')
+    assert result.exit == 0, result.stderr
+    assert "after this stop command: true" in result.stderr
