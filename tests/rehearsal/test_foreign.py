@@ -25,24 +25,24 @@ def assert_named(lab: Lab, directory: Path, *says: str) -> None:
     check = run(lab, "checks/")
     for code, output in ((init.returncode, flatten(init.stdout)), (check.exit, check.flat)):
         assert code != 0
-        assert all(phrase in output for phrase in (*says, "etcdutl snapshot restore")), output
-    refused(lab, "", [*says, "etcdutl snapshot restore"])
+        assert all(phrase in output for phrase in says), output
+    refused(lab, "", list(says))
 
 
 def test_docker(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="compose")
     lab.run("etcd-0", f"{compose.COMMAND} down && docker {BY_HAND}")
-    assert_named(lab, tmp_path, "container-undescribed", f"kv (image {IMAGE}, running)")
+    assert_named(lab, tmp_path, "data-in-container", "docker pause kv")
 
     put(lab, "etcd-0", "/srv/kv/join.sh", '#!/bin/sh\netcdctl member add "$NAME"\nexec etcd\n', mode="0755")
     service = f"{{image: '{IMAGE}', network_mode: host, entrypoint: /join.sh, volumes: ['./join.sh:/join.sh']}}"
     put(lab, "etcd-0", "/srv/kv/compose.yaml", f"services: {{etcd: {service}}}\n")
     lab.run("etcd-0", "docker rm -f kv && cd /srv/kv && docker compose create")
-    assert_named(lab, tmp_path, "entry-script-changes-members", "the script /join.sh")
+    assert_named(lab, tmp_path, "entry-script-changes-members", "the script /join.sh", "etcdutl snapshot restore")
 
 
 def test_podman(labs: Labs, tmp_path: Path) -> None:
     lab = labs(topology="podman")
     lab.run("etcd-0", "systemctl stop etcd && rm /etc/containers/systemd/etcd* && systemctl daemon-reload")
     lab.run("etcd-0", f"podman create --name kv {IMAGE} /usr/local/bin/etcd")
-    assert_named(lab, tmp_path, "container-undescribed", f"Podman has a container of {IMAGE}")
+    assert_named(lab, tmp_path, "data-in-container", "podman cp kv:")

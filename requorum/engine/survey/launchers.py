@@ -24,7 +24,7 @@ from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery import MEMBER_NAME, Candidate, Discovered
 from requorum.facts.deployment.discovery_errors import DiscoveryError, unknown_launcher
 from requorum.facts.deployment.launcher_questions import answers_about, read_scripts, script_paths, unit_commands
-from requorum.facts.deployment.resolve import is_opaque
+from requorum.facts.deployment.resolve import is_opaque, require_data_on_host
 from requorum.facts.deployment.runtime import PROXIES, SERVICE
 from requorum.facts.deployment.supervisord import Program
 from requorum.inventory.model import Launching
@@ -186,11 +186,18 @@ def _is_members_unit(found: Discovered, clues: Clues, unit: Candidate) -> bool:
     if MEMBER_NAME.fullmatch(unit.name.removesuffix(".service")):
         # Every Flatcar host has etcd-member.service.
         return unit.is_in_use or unit.name == SERVICE or any(path.startswith("/etc/") for path in unit.files)
-    return (
-        found.runs_in(unit.name)
-        and unit.type != "oneshot"
-        and ("etcd" in unit.name or unit.main_pid in found.processes)
-    )
+    runs_etcd = found.runs_in(unit.name)
+    if unit.type == "oneshot" or (found.processes and not runs_etcd):
+        return False
+    if runs_etcd and ("etcd" in unit.name or unit.main_pid in found.processes):
+        return True
+    return unit.is_in_use and _ends_with_etcd(_from_unit(found, unit).text)
+
+
+def _ends_with_etcd(script: str) -> bool:
+    """Return whether etcd is a script's last command, and nothing was started in the background."""
+    last = script.replace("\\\n", " ").strip().rpartition("\n")[2]
+    return is_member_command("", [last]) and not re.search(r"(?m)[^&]&\s*$", script)
 
 
 def _read_commands(found: Discovered, unit: Candidate) -> list[Started]:
@@ -319,6 +326,7 @@ def require_lasting_data(host: str, recognized: Recognized, conf: EtcdConfig) ->
     """Raise DiscoveryError unless etcd's data is on the host, in a place that the next start will use too."""
     container = recognized.container
     if container is None:
+        require_data_on_host(host, recognized.launcher.unit or "The start command", conf)
         return
     created = container.created
     if container.is_removed_on_stop or recognized.creates_container:

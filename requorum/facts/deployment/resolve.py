@@ -130,7 +130,7 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
     if isinstance(chosen.error, UnfollowedError) and not chosen.unit.is_fenced:
         raise OpaqueUnitError(chosen.unit.name)
     conf = _with_image_problems(host, _settings(host, chosen, found), found)
-    _require_data_on_host(host, chosen.unit.name, conf)
+    require_data_on_host(host, chosen.unit.name, conf)
     if not chosen.unit.is_fenced and not _is_editable(conf):
         raise OpaqueUnitError(chosen.unit.name)
     return Deployment(chosen.unit.name, conf.source, conf, _neighbours(readings, conf, is_named=bool(unit)))
@@ -407,7 +407,7 @@ def _settings(host: str, chosen: _Reading, found: Discovered) -> EtcdConfig:
     return conf
 
 
-def _require_data_on_host(host: str, unit: str, conf: EtcdConfig) -> None:
+def require_data_on_host(host: str, unit: str, conf: EtcdConfig) -> None:
     """Raise DiscoveryError if a unit's container has etcd's data in no volume that the next container would get."""
     launch, inside = conf.launch, conf.file_for_etcd("data-dir").rstrip("/")
     if not (launch and launch.image and inside.startswith("/")) or host_path(inside, launch.volumes):

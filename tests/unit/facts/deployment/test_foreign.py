@@ -132,7 +132,6 @@ def test_member_next_to_k3s_and_a_container_is_found(host: FakeSystemdHost) -> N
 @pytest.mark.parametrize(
     ("labels", "code", "tool"),
     [
-        ([{}], "container-undescribed", "etcdutl snapshot restore"),
         ([{"io.rancher.rke.container.name": "etcd"}], "etcd-managed-elsewhere", "rke etcd snapshot-restore"),
         ([service("a"), {}], "several-members-on-host", "etcdutl snapshot restore"),
     ],
@@ -150,18 +149,11 @@ def test_stopped_member_of_the_same_project_is_named_without_compose(host: FakeS
     assert_named(host, "several-members-on-host", "on this host: a, b.", salvage("etcd-copies"))
 
 
-def test_flatcars_wrapper_is_refused_only_if_it_is_in_use(host: FakeSystemdHost) -> None:
+def test_flatcars_unused_unit_is_ignored(host: FakeSystemdHost) -> None:
     host.write({f"{SYSTEM}/etcd-member.service": unit("ExecStart=/usr/lib/flatcar/etcd-wrapper $ETCD_OPTS")})
-    host.state("etcd-member.service", "failed", "enabled")
-    assert_named(host, "runtime-unsupported", "Flatcar", salvage("DATA_DIR"))
     host.state("etcd-member.service", "inactive", "disabled")
     host.write({OWN: MEMBER})
     assert found_on(host).unit == "etcd.service"
-
-
-def test_unit_that_only_starts_a_container_does_not_describe_it(host: FakeSystemdHost) -> None:
-    host.write({OWN: unit("ExecStart=/usr/bin/podman start -a etcd")})
-    assert_named(host, "container-undescribed", "etcd.service uses `podman start`", "Quadlet")
 
 
 @pytest.mark.parametrize("runner", ["unit", "compose"])

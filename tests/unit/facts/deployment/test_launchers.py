@@ -1,0 +1,199 @@
+"""What stops and starts a member without an editable definition is recognized, on a fake host. Its Docker is stopped."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+import pytest
+
+from requorum import invocation
+from requorum.engine.survey.discovery import discover
+from requorum.etcd.config.model import URL_SETTINGS
+from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
+from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.inventory.model import Launching
+from requorum.request import Request
+from tests.unit.etcd.units import CONF, OWN, flags, unit, variables
+from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
+from tests.unit.facts.fake_systemd_host import FakeSystemdHost
+from tests.unit.local_shell import stand_in
+
+SETTINGS = {
+    **dict.fromkeys(URL_SETTINGS, "http://127.0.0.1:1"),
+    **dict.fromkeys(("wal-dir", "force-new-cluster"), ""),
+    "name": "m1",
+    "data-dir": "/data",
+    "user": "root",
+    "program": "/opt/kv/etcd",
+}
+"""They are given, so that these tests do not depend on what can be observed."""
+SUPERVISOR = {
+    f"{SYSTEM}/supervisor.service": unit("ExecStart=/opt/py/bin/supervisord -n -c /srv/sv/main.conf"),
+    "/srv/sv/main.conf": "[unix_http_server]\n[rpcinterface:supervisor]\n[supervisorctl]\n"
+    "[supervisord]\nchildlogdir=/var/log/sv ; a comment\n[include]\nfiles = conf.d/*.ini\n",
+    "/srv/sv/conf.d/a.ini": "[program:etcd-backup]\ncommand=etcdctl snapshot save a\n[group:db]\nprograms=web, kv\n",
+    "/srv/sv/conf.d/kv.ini": "[program:kv]\ncommand=./run.sh\ndirectory=/opt/kv\nstdout_logfile=%(here)s/%(program_name)s.log\n",
+    "/opt/kv/run.sh": "#!/bin/sh\n./etcd --data-dir /data\n",
+    "/var/log/sv/kv-stderr---supervisor-x1.log": "",
+}
+
+
+@pytest.fixture
+def host(tmp_path_factory: pytest.TempPathFactory) -> FakeSystemdHost:
+    return FakeSystemdHost(tmp_path_factory.mktemp("host"))
+
+
+def source_on(host: FakeSystemdHost, start: str = "") -> ObservedSource:
+    source = discover("h", host, given=Launching(start, start and "false", settings=SETTINGS)).source  # type: ignore[arg-type]
+    assert isinstance(source, ObservedSource)
+    return source
+
+
+def launcher_on(host: FakeSystemdHost, start: str = "") -> Launcher:
+    return source_on(host, start).launcher
+
+
+def refusal_on(host: FakeSystemdHost, start: str = "") -> str:
+    with pytest.raises(DiscoveryError) as raised:
+        source_on(host, start)
+    return raised.value.problem.code
+
+
+def add_container(
+    host: FakeSystemdHost, name: str = "kv", command: str = "etcd", *, volume: str = "kv", has_rm: bool = False
+) -> None:
+    stand_in(host.root / "fakes", "docker", f"touch {host.root}/woken")
+    config = {
+        "ID": f"id-{name}",
+        "Name": f"/{name}",
+        "State": {},
+        "Config": {
+            "Image": "a/etcd:3",
+            "Cmd": shlex.split(command),
+            "Env": ["ETCD_LISTEN_PEER_URLS=http://127.0.0.1:1"],
+        },
+        "MountPoints": {"/data": {"Type": "volume", "Name": volume, "Destination": "/data"}} if volume else {},
+    }
+    files = {"config.v2.json": config, "hostconfig.json": {"RestartPolicy": {"Name": "no"}, "AutoRemove": has_rm}}
+    host.write({f"/var/lib/docker/containers/{name}/{file}": json.dumps(value) for file, value in files.items()})
+
+
+def test_container_is_found_without_waking_docker_and_told_from_a_leftover(host: FakeSystemdHost) -> None:
+    add_container(host)
+    source = source_on(host)
+    assert (source.launcher.start, source.launcher.unit) == ("docker start kv", "docker.service")
+    add_container(host, "old")
+    assert refusal_on(host) == "several-members-on-host"
+    host.write({RECORD: source.record()})
+    assert launcher_on(host).stop == "docker stop kv"
+    assert not (host.root / "woken").exists()
+
+
+@pytest.mark.parametrize(("started", "kind"), [("-a kv", "unit"), ("kv web", "container")])
+def test_unit_is_used_if_it_attaches_to_that_container_alone(host: FakeSystemdHost, started: str, kind: str) -> None:
+    add_container(host, command="dumb-init --single-child -- kolla_start")
+    host.write({f"{SYSTEM}/container-kv.service": unit(f"ExecStart=/usr/bin/docker start {started}")})
+    launcher = launcher_on(host)
+    assert (launcher.kind, launcher.engine) == (kind, "docker")
+
+
+@pytest.mark.parametrize(
+    ("start", "is_lost"),
+    [("", True), ("docker start kv", True), ("docker run --rm --name kv -v kv:/data a/etcd:3", False)],
+)
+def test_container_with_rm_is_lost_unless_it_is_created_again(host: FakeSystemdHost, start: str, is_lost: bool) -> None:
+    add_container(host, has_rm=True)
+    assert launcher_on(host, start).is_lost_on_stop == is_lost
+
+
+def test_data_must_be_on_the_host_and_outlast_a_stop(host: FakeSystemdHost) -> None:
+    add_container(host, volume="")
+    assert refusal_on(host) == "data-in-container"
+    add_container(host, volume="a" * 64, has_rm=True)
+    assert refusal_on(host, "docker run --rm --name kv a/etcd:3") == "data-in-container"
+    add_container(host, volume="a" * 64)
+    assert launcher_on(host).kind == "container"
+
+
+def test_program_of_a_stopped_supervisord(host: FakeSystemdHost) -> None:
+    host.write(SUPERVISOR)
+    launcher = launcher_on(host)
+    assert launcher.stop == "/opt/py/bin/supervisorctl -c /srv/sv/main.conf stop db:kv"
+    assert launcher.unit == "supervisor.service"
+    assert launcher.log_files == ("/srv/sv/conf.d/kv.log", "/var/log/sv/kv-stderr---supervisor-x1.log")
+    assert launcher.files == ("/srv/sv/main.conf", "/srv/sv/conf.d/kv.ini", "/opt/kv/run.sh")
+    given = launcher_on(host, "systemctl start supervisor")
+    assert (given.kind, given.unit, given.log_files) == ("commands", launcher.unit, launcher.log_files)
+
+
+def test_two_programs_are_ambiguous(host: FakeSystemdHost) -> None:
+    host.write({**SUPERVISOR, "/srv/sv/conf.d/b.ini": "[program:events]\ncommand=etcd --name events\n"})
+    assert refusal_on(host) == "unit-ambiguous"
+
+
+@pytest.mark.parametrize(
+    ("name", "command"),
+    [
+        ("etcd.service", "/usr/bin/python3 /opt/kv/launch.py"),
+        ("etcd.service", "/usr/bin/runc run etcd"),
+        ("etcd-member.service", "/usr/lib/flatcar/etcd-wrapper $ETCD_OPTS"),
+        ("kv.service", "/bin/sh -c 'etcd $(cat /flags)'"),
+    ],
+)
+def test_unit_that_cannot_be_followed(host: FakeSystemdHost, name: str, command: str) -> None:
+    host.write({f"{SYSTEM}/{name}": unit(f"ExecStart={command}")})
+    host.state(name, "failed", "enabled")
+    assert launcher_on(host).start == f"systemctl start {name}"
+
+
+def test_stopped_unit_whose_script_computes_the_settings(host: FakeSystemdHost) -> None:
+    host.write(
+        {f"{SYSTEM}/kv.service": unit("ExecStart=/opt/kv/run"), "/opt/kv/run": "#!/bin/sh\netcd $(cat /flags)\n"}
+    )
+    host.state("kv.service", "failed", "enabled")
+    assert launcher_on(host).unit == "kv.service"
+
+
+def test_wrapper_that_gets_the_usual_file_keeps_its_runtime(host: FakeSystemdHost) -> None:
+    host.write({OWN: unit(f"EnvironmentFile={CONF}", "ExecStart=/opt/kv/launch"), CONF: variables()})
+    assert (found_on(host).source.paths, host.round_trips) == ((CONF,), 2)
+
+
+@pytest.mark.parametrize("name", ["supervisor", "cron", "ssh", "rc-local"])
+def test_unit_that_runs_other_things_is_never_chosen(host: FakeSystemdHost, name: str) -> None:
+    host.write(
+        {f"{SYSTEM}/{name}.service": unit("ExecStart=/opt/all"), "/opt/all": f"#!/bin/sh\netcd{flags()} &\nweb\n"}
+    )
+    host.process(7, f"/system.slice/{name}.service")
+    problem = error_on(host).problem
+    stop = "systemctl stop supervisor.service" if name == "supervisor" else "STOP_COMMAND"
+    assert (problem.code, problem.remedy.splitlines()[-1]) == ("etcd-without-unit", f"  stop_command: {stop}")
+
+
+def test_refusal_of_init_repeats_its_command(host: FakeSystemdHost) -> None:
+    host.process(7, "/system.slice/runit.service")
+    with invocation.remembering(Request(typed=("requorum", "init", "--local"))):
+        remedy = error_on(host).host_remedy
+    options = "--start-command 'systemctl start runit.service' --stop-command 'systemctl stop runit.service'"
+    assert remedy.endswith(f"\n  requorum init {options} --local")
+
+
+def test_commands_win_over_a_unit_and_are_not_run(host: FakeSystemdHost) -> None:
+    host.write({OWN: MEMBER})
+    launcher = launcher_on(host, f"touch {host.root}/ran; systemctl start etcd")
+    assert (launcher.kind, launcher.unit) == ("commands", "etcd.service")
+    assert not (host.root / "ran").exists()
+
+
+@pytest.mark.parametrize(
+    ("files", "code"),
+    [
+        ({f"{SYSTEM}/k3s.service": ""}, "etcd-managed-elsewhere"),
+        ({"/opt/kv/run": "#!/bin/sh\netcdctl member add a\nexec etcd\n"}, "entry-script-changes-members"),
+        ({OWN: MEMBER, f"{OWN}.d/requorum-fence.conf": "[Unit]\n"}, "runtime-unsupported"),
+    ],
+)
+def test_commands_do_not_lift_a_refusal(host: FakeSystemdHost, files: dict[str, str], code: str) -> None:
+    host.write(files)
+    assert refusal_on(host, "/opt/kv/run") == code
