@@ -8,7 +8,6 @@ because that is a plain file. So the fence holds whoever starts etcd, and also w
 from __future__ import annotations
 
 import base64
-import io
 import shlex
 from dataclasses import dataclass, field
 
@@ -137,14 +136,13 @@ class WriteFirstWal(Change):
         return f'set -- {quote(self.wal_dir)}/*.wal; [ -e "$1" ]'
 
     def act(self) -> str:
-        records = io.BytesIO()
-        sandbox_log.write_empty_log(records, self.member_id, self.cluster_id)
+        records = sandbox_log.encode_empty_log(self.member_id, self.cluster_id)
         return f"""{IS_RUNNING}{MOVE_FUNCTIONS}
 data={quote(self.data_dir)} wal={quote(self.wal_dir)}
 new=$wal/requorum.tmp directories=("$data/member" "$data/member/snap" "$wal")
 [ -f "$etcd_fence" ] && ! etcd_lives || {{ echo "etcd is not fenced, so its WAL was not created" >&2; return 1; }}
 mkdir -p "${{wal%/*}}" && mkdir_like "$data" "${{directories[@]}}" && rm -f "$new" || return 1
-base64 -d <<< {base64.b64encode(records.getvalue()).decode()} > "$new" && truncate -s {_SEGMENT_BYTES} "$new" || return 1
+base64 -d <<< {base64.b64encode(records).decode()} > "$new" && truncate -s {_SEGMENT_BYTES} "$new" || return 1
 chown --reference="$data" "${{directories[@]}}" "$new" && chown -- {quote(self.owner)} "${{directories[@]}}" "$new" &&
   chmod u+rwX,go= "${{directories[@]}}" "$new" || return 1
 if {LABELLED}; then chcon --reference="$wal/." "$new"; fi

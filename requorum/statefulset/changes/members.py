@@ -134,8 +134,7 @@ class WriteFirstWal(LeaderChange, Transfer):
                 for path in self._copy_leader(session, cluster, work):
                     upload(shell, path, f"{directories.new_data}/member/snap/{path.name}", "Upload the snapshot")
             else:
-                with (work / "wal").open("wb") as file:
-                    sandbox_log.write_empty_log(file, learner.id, cluster.cluster_id)
+                (work / "wal").write_bytes(sandbox_log.encode_empty_log(learner.id, cluster.cluster_id))
             upload(shell, work / "wal", segment, "Upload the first WAL")
         # etcd preallocates 64 MB, and a shorter segment looks truncated.
         shell.run('dd if=/dev/null of="$1" bs=1000000 seek=64 && mkdir -p "$2/member"', segment, directories.new_data)

@@ -52,8 +52,7 @@ def write_learner_files(snapshot: Path, segment: Path, cluster: MemberList, lear
     index = database.consistent_index
     term = database.term
     if not index or not term:
-        with segment.open("wb") as file:
-            sandbox_log.write_empty_log(file, learner_id, cluster.cluster_id)
+        segment.write_bytes(sandbox_log.encode_empty_log(learner_id, cluster.cluster_id))
         return []
     learners = {member.id for member in cluster.members if member.is_learner}
     if learner_id not in learners or learners != set(database.learners or ()):

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import BinaryIO
 
@@ -77,7 +77,7 @@ def write_sandbox_log(
 
     `is_restored` says that `snapshot restore` has prepared the data directory. Otherwise it has no Raft snapshot.
     """
-    writer, token = _Writer(file), uuid.uuid4().hex
+    writer, token = _Writer(file.write), uuid.uuid4().hex
     ids = {name: initial_member_id([url], token) for name, url in peers.items()}
     writer.begin(ids[NAME], initial_cluster_id(ids.values()))
     for name, url in peers.items():
@@ -99,16 +99,18 @@ def write_sandbox_log(
     return SandboxLog(file.tell(), token, ids[NAME], count, last_index, frozenset(members))
 
 
-def write_empty_log(file: BinaryIO, member_id: int, cluster_id: int) -> None:
-    """Write the records with which etcd creates the WAL of a member that joins a cluster."""
-    _Writer(file).begin(member_id, cluster_id)
+def encode_empty_log(member_id: int, cluster_id: int) -> bytes:
+    """Return the records with which etcd creates the WAL of a member that joins a cluster."""
+    records = bytearray()
+    _Writer(records.extend).begin(member_id, cluster_id)
+    return bytes(records)
 
 
 def write_log_at_snapshot(
     file: BinaryIO, member_id: int, cluster_id: int, index: int, term: int, membership: bytes
 ) -> None:
     """Write the WAL of such a member after it has received a snapshot. `membership` is Raft's encoded ConfState."""
-    writer = _Writer(file)
+    writer = _Writer(file.write)
     writer.begin(member_id, cluster_id)
     writer.add_record(SNAPSHOT, encode(index, term, membership))
     file.write(state_record(term, 0, index, writer.crc))
@@ -116,7 +118,7 @@ def write_log_at_snapshot(
 
 @dataclass
 class _Writer:
-    file: BinaryIO
+    write: Callable[[bytes], object]
     crc: int = 0
     index: int = 0
 
@@ -127,7 +129,7 @@ class _Writer:
 
     def add_record(self, kind: int, data: bytes) -> None:
         self.crc = crc32c(data, self.crc)
-        self.file.write(encode_record(kind, data, self.crc))
+        self.write(encode_record(kind, data, self.crc))
 
     def add_entry(self, kind: int, data: bytes) -> None:
         self.index += 1
