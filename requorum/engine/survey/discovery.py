@@ -125,8 +125,8 @@ def _discover_launcher(
     source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
     conf = source.parse({})
     launchers.require_lasting_data(name, recognized, conf)
-    neighbours = find_neighbours(found, launcher.unit, conf, is_named=bool(clues.unit))
-    return Deployment(launcher.unit, source, conf, neighbours)
+    neighbours = find_neighbours(found, source.launcher.unit, conf, is_named=bool(clues.unit))
+    return Deployment(source.launcher.unit, source, conf, neighbours)
 
 
 def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[Discovered], Found]) -> Found:

@@ -1,32 +1,52 @@
-"""Observe the settings of a member whose definition Requorum cannot edit. Changes nothing."""
+"""Observe the settings of a member whose definition Requorum cannot edit. Changes nothing.
+
+The sources count in this order: the inventory, the process, the launcher's present definition, the log or the record
+(whichever is newer), the data, and the other members.
+"""
 
 from __future__ import annotations
 
 import json
+import posixpath
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import replace
 
-from requorum.etcd.config.model import EtcdConfig
-from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
+from requorum.engine.survey.member_data import read_data
+from requorum.engine.survey.observation_sources import Definition, Logged, Sources
+from requorum.etcd.config.model import URL_SETTINGS, ConfigError, EtcdConfig, Launch, require_valid_urls
+from requorum.etcd.config.observed import RECORD, START_OUTPUT, Launcher, ObservedSource, launcher_of, parse_record
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.errors import DataError
 from requorum.facts.containers.docker import Container
+from requorum.facts.deployment import observation_peers as others
 from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.facts.deployment.observation import (
+    DIRECTORY,
+    LAST_START,
+    OF_THE_PROCESS,
+    PROGRAM,
+    USER,
+    Observation,
+    combine,
+    list_unknown,
+)
+from requorum.facts.deployment.observation_commands import Started as Started
+from requorum.facts.deployment.observation_commands import find_unit
+from requorum.facts.machine.process import FORCE_FLAG
+from requorum.facts.state.database import read_database
+from requorum.problems import Problem
 from requorum.remote import Remote
 
-
-@dataclass(frozen=True)
-class Started:
-    """A command that a launcher runs, and that may lead to etcd."""
-
-    line: str
-    directory: str = ""
-    user: str = ""
-    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+_OF_THE_NEXT_START = ("quota-backend-bytes", "initial-cluster", "initial-cluster-state")
+"""Requorum advises edits of these, which count before etcd is restarted."""
+_DATA = "the member's data"
 
 
 def recorded_launcher(found: Discovered) -> Launcher | None:
-    """Return the launcher that a recovery has saved on the host; None if there is none."""
-    text = found.files.texts.get(RECORD)
-    return Launcher(**json.loads(text)["launcher"]) if text else None
+    """Return the launcher that a recovery has saved on the host. The operator's own commands are not saved."""
+    record = parse_record(found.files.texts.get(RECORD, ""))
+    return record.launcher if record and record.launcher.start else None
 
 
 def observe(
@@ -39,5 +59,273 @@ def observe(
     given: Mapping[str, str],
     peers: Sequence[EtcdConfig],
 ) -> ObservedSource:
-    """Return the settings of a host's member. Raises DiscoveryError or RemoteError."""
-    raise NotImplementedError
+    """Return the settings of a host's member, and its completed launcher. Raises DiscoveryError or RemoteError."""
+    record = parse_record(found.files.texts.get(RECORD, ""))
+    if record and record.launcher.kind != launcher.kind:
+        record = None
+    launcher = replace(launcher, unit=launcher.unit or find_unit(launcher.start))
+    sources = Sources(remote, found, launcher, container, _describe_container(container, record))
+    sources.prefetch(commands)
+
+    inventory = Observation("the inventory").adding(given)
+    definition = sources.read_definition(commands)
+    processes = sources.read_processes()
+    pid = _choose_process(name, processes, combine([inventory, definition.observation]))
+    process = processes.get(pid, Observation())
+    if pid and not process.is_whole:
+        summary = f"etcd was started with {process.get('config-file')}, which is now missing or is not valid YAML."
+        remedy = "Do not stop etcd, because it would not start again. Restore the file, then rerun this command."
+        raise DiscoveryError(Problem("config-missing", name, summary, remedy))
+    saved = sources.read_record(record)
+    ranked = _rank_present(sources, inventory, process, definition, saved)
+
+    passed = Observation() if definition.is_direct else sources.read_container()
+    logged = Logged()
+    if not pid:
+        so_far = combine([*ranked, passed, saved])
+        launchers = filter(None, (launcher, record.launcher if record else None, *map(launcher_of, peers)))
+        paths = [path for known_launcher in launchers for path in known_launcher.log_files]
+        logged = sources.read_log([*_list_log_outputs(sources, so_far), *paths, START_OUTPUT], so_far.get(DIRECTORY))
+    if container or logged.time >= sources.answer("modified", RECORD):
+        ranked += [logged.observation, passed, saved]
+    else:
+        ranked += [saved, logged.observation]
+    if definition.is_direct:
+        ranked.append(definition.observation)
+
+    known = _complete(name, sources, ranked, peers, has_definition=bool(definition.files or container))
+    sources.launcher = _complete_launcher(sources, known, pid, logged, record)
+    return _build_source(name, sources, known, definition)
+
+
+def _describe_container(container: Container | None, record: ObservedSource | None) -> Launch:
+    if container is None:
+        return record.launch if record and record.launch.image else Launch("")
+    created = container.created
+    return Launch(
+        "",
+        image=created.image,
+        container=container.name,
+        volumes=created.mounts,
+        ports=created.ports if container.is_isolated else (),
+        hosts=created.hosts,
+        is_isolated=container.is_isolated,
+    )
+
+
+def _choose_process(host: str, processes: Mapping[int, Observation], expected: Observation) -> int:
+    """Return the member's process, or 0 if etcd is down. Raises DiscoveryError if the next start would use other data."""
+    matching = []
+    differences = []
+    for pid, process in processes.items():
+        for name in ("data-dir", "wal-dir"):
+            path = expected.resolve(name, process.get(DIRECTORY))
+            used = process.resolve(name) or "the default"
+            is_default = not process.get(name) and path.endswith((f"/{process.get('name')}.etcd", "/member/wal"))
+            if path and process.shows(name) and path != used and not is_default:
+                differences.append(
+                    f"Process {pid} has {used} as its {name}, but {expected.settings[name].path} has {path}."
+                )
+                break
+        else:
+            matching.append(pid)
+    if differences and not matching:
+        remedy = (
+            "If that process is this member, correct the setting to the value that it uses, then rerun this command."
+        )
+        raise DiscoveryError(Problem("settings-overridden", host, " ".join(differences), remedy))
+    if len({processes[pid].resolve("data-dir") for pid in matching}) > 1:
+        reason = "Several etcd processes are running, and any of them may be the member."
+        raise DiscoveryError(_ask_for(host, {"data-dir": None}, reason))
+    return min(matching, default=0)
+
+
+def _rank_present(
+    sources: Sources, inventory: Observation, process: Observation, definition: Definition, saved: Observation
+) -> list[Observation]:
+    """Return the sources that cannot be out of date. Not even the inventory hides a forced start in one of them."""
+    defined = definition.observation
+    ranked = [source.select(FORCE_FLAG) for source in (defined, process) if source.is_forced]
+    ranked.append(inventory)
+    if not defined.shows(FORCE_FLAG):
+        for path in definition.files:
+            if others.is_mentioned(FORCE_FLAG, sources.read.texts[path]):
+                ranked.append(Observation(path).adding({FORCE_FLAG: "true"}))
+    ranked += [defined.select(*_OF_THE_NEXT_START), process, replace(defined, is_whole=False)]
+    if (
+        "data-dir" in defined.settings
+    ):  # Otherwise, etcd probably inherits its settings from the launcher's own variables.
+        inherited = []
+        for name, setting in saved.settings.items():
+            if setting.path == LAST_START and setting.spelling.startswith("ETCD_") and name != FORCE_FLAG:
+                inherited.append(name)
+        if not sources.container and not defined.get("config-file"):
+            ranked.append(saved.select(*inherited))
+        ranked.append(defined)
+    return ranked
+
+
+def _complete(
+    host: str, sources: Sources, ranked: Sequence[Observation], peers: Sequence[EtcdConfig], *, has_definition: bool
+) -> Observation:
+    """Combine the sources, and fill the gaps from the data and the other members. Raises DiscoveryError if one is left."""
+    ranked = list(ranked)
+    is_container = bool(sources.launch.image)
+    for _ in range(2):  # The others may show where the data is, and the data who the member is.
+        ranked.append(_read_data(sources, combine(ranked)))
+        if peers:
+            addresses = (sources.remote.host.address, sources.found.specifiers.get("H", ""))
+            ranked.append(Observation(others.ORIGIN).adding(others.find_identity(combine(ranked), peers, addresses)))
+            ranked.append(_borrow(sources, combine(ranked), peers, has_definition=has_definition))
+    known = combine(ranked)
+    if unknown := list_unknown(known, is_container=is_container):
+        suggestions = {name: others.suggest(name, known, peers) for name in unknown}
+        reason = f"Requorum has looked at the processes, the log, the data and {sources.launcher.name}."
+        if known.get("config-file") and not known.is_whole:
+            reason = f"etcd's configuration file, {known.get('config-file')}, is missing or is not valid YAML."
+        has_traces = sources.found.processes or sources.found.data or has_definition or known.shows("data-dir")
+        raise DiscoveryError(_ask_for(host, suggestions, reason), is_blank=not has_traces)
+    return known
+
+
+def _read_data(sources: Sources, known: Observation) -> Observation:
+    """Return what the data directory shows of the settings that are still unknown."""
+    if known.shows("data-dir") and not known.get("data-dir"):
+        known = known.adding({"data-dir": f"{known.get('name') or 'default'}.etcd"})
+    directory = sources.on_host(known.resolve("data-dir"))
+    values = {}
+    if not directory:
+        return Observation()
+    wal = sources.on_host(known.resolve("wal-dir")) or f"{directory}/member/wal"
+    if not known.shows(USER) and (user := _find_owner(sources, wal)):
+        values[USER] = user
+    if not known.shows("wal-dir") and sources.inspect("exists", wal):
+        values["wal-dir"] = ""
+    if not all(map(known.shows, ("name", others.PEER_URLS, "advertise-client-urls"))) and sources.inspect(
+        "exists", wal
+    ):
+        values |= _read_identity(sources.remote, wal, f"{directory}/member/snap")
+    return Observation(_DATA).adding(values)
+
+
+def _find_owner(sources: Sources, wal: str) -> str:
+    """Return etcd's user. A directory above missing data shows that user only if it is not root's."""
+    user = sources.container.created.user.partition(":")[0] if sources.container else None
+    owner = sources.inspect("owner", wal)
+    if owner == "root" and user and user.isdecimal():
+        return user
+    if owner != "root" or user in ("", "root") or sources.inspect("exists", wal):
+        return owner
+    return ""
+
+
+def _read_identity(remote: Remote, wal: str, snap: str) -> dict[str, str]:
+    try:
+        data = read_data(remote, wal, snap, read_database(remote, snap, read_db()))
+    except DataError:
+        return {}
+    for member in data.db.members if data.db else ():
+        if member.id == data.node_id:
+            values = {
+                "name": member.name,
+                others.PEER_URLS: ",".join(member.peer_urls),
+                "advertise-client-urls": ",".join(member.client_urls),
+            }
+            return {name: value for name, value in values.items() if value}
+    return {}
+
+
+def _borrow(sources: Sources, known: Observation, peers: Sequence[EtcdConfig], *, has_definition: bool) -> Observation:
+    """Return the values of the other members for which this host has evidence."""
+    text = "\n".join(sources.read.texts.values())
+    if sources.container:
+        text = "\n".join([text, *sources.container.created.words, *sources.container.created.environment])
+    values = {}
+    for name in list_unknown(known, is_container=bool(sources.launch.image)):
+        value = others.suggest(name, known, peers)
+        if value is None or name in ("name", DIRECTORY):
+            continue
+        if not value:
+            has_evidence = has_definition and known.shows("data-dir") and not others.is_mentioned(name, text)
+        elif name in URL_SETTINGS:
+            has_evidence = others.is_named(value, text) or others.has_same_urls(known, peers)
+            has_evidence |= others.fits(value, known.settings.get(name))
+        elif name == USER:
+            sources.ask([("show_account", value)])
+            has_evidence = bool(sources.answer("account", value) or sources.container)
+        elif name == "data-dir":  # A package leaves an empty directory, whether or not etcd uses it.
+            has_evidence = others.is_named(value, text) or bool(
+                sources.inspect("exists", sources.on_host(f"{value}/member"))
+            )
+        else:
+            has_evidence = bool(sources.inspect("exists", sources.on_host(value)))
+        if has_evidence:
+            values[name] = value
+    return Observation(others.ORIGIN).adding(values)
+
+
+def _ask_for(host: str, suggestions: Mapping[str, str | None], reason: str) -> Problem:
+    summary = f"Requorum cannot determine etcd's {', '.join(suggestions)}. {reason}"
+    lines = [
+        'Look up how etcd is started on this host, and add this to its entry in etcd.hosts. Write "" for what is not set.'
+    ]
+    lines.append("  settings:")
+    for name, suggestion in suggestions.items():
+        hint = f"  # the other members suggest {json.dumps(suggestion)}" if suggestion else ""
+        lines.append(f"    {name}: VALUE{hint}")
+    lines.append("For `init`, add `--on HOST --setting NAME=VALUE`.")
+    return Problem("settings-unknown", host, summary, "\n".join(lines))
+
+
+def _list_log_outputs(sources: Sources, known: Observation) -> list[str]:
+    paths = []
+    for written in known.get("log-outputs").split(","):
+        output = written.strip("[]'\" ")
+        if output not in ("", "default", "stderr", "stdout", "systemd/journal") and not output.startswith("/dev/"):
+            paths.append(sources.on_host(posixpath.join(known.get(DIRECTORY), output)))
+    return [path for path in paths if path.startswith("/")]
+
+
+def _complete_launcher(
+    sources: Sources, known: Observation, pid: int, logged: Logged, record: ObservedSource | None
+) -> Launcher:
+    """Add where etcd logs."""
+    launcher = sources.launcher
+    output = sources.answer("output", pid).removesuffix(" (deleted)")
+    paths = [*_list_log_outputs(sources, known), *launcher.log_files, logged.file]
+    unit = launcher.unit
+    if output.startswith("/"):
+        paths.append(sources.on_host(output))
+    elif output and not unit and not sources.container:  # The socket is the journal's.
+        unit = next((part for part in sources.found.processes[pid].split("/") if part.endswith(".service")), "")
+    elif record and not pid:
+        paths += record.launcher.log_files
+        unit = unit or record.launcher.unit
+    return replace(launcher, unit=unit, log_files=tuple(dict.fromkeys(filter(None, paths))))
+
+
+def _build_source(host: str, sources: Sources, known: Observation, definition: Definition) -> ObservedSource:
+    settings = known.select(*(name for name in known.settings if name not in OF_THE_PROCESS)).settings
+    config_file = sources.on_host(known.resolve("config-file"))
+    files = dict.fromkeys(filter(None, (*sources.launcher.files, *definition.files, config_file)))
+    flags = frozenset(name for name, setting in settings.items() if setting.spelling.startswith("--"))
+    source = ObservedSource(
+        replace(sources.launcher, files=tuple(files)),
+        replace(sources.launch, executable=known.get(PROGRAM), flags=flags, config_file=config_file),
+        settings,
+        known.get(USER),
+        known.get(DIRECTORY),
+        origins=known.origin,
+        is_whole=known.is_whole,
+        unset=()
+        if known.is_whole
+        else tuple(name for name in known.settings if known.shows(name) and not known.get(name)),
+    )
+    try:
+        require_valid_urls(source.parse({}))
+    except ConfigError as error:
+        summary = f"{str(error).replace(', line 0:', ':')}."
+        raise DiscoveryError(
+            Problem("config-unreadable", host, summary, "Correct it, then rerun this command.")
+        ) from None
+    return source

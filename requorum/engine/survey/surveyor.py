@@ -27,8 +27,8 @@ from requorum.engine.survey.histories import find_unrelated, have_common_record,
 from requorum.engine.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.engine.survey.member_data import read_data, read_settled
 from requorum.engine.survey.without_login import probe_quorum
-from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
+from requorum.etcd.config.observed import launcher_of
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
@@ -146,8 +146,8 @@ class Surveyor:
     probed_earlier: set[str] = field(default_factory=set)
     """The hosts that a recent run has probed in vain. The survey probes their ports only briefly, until `finish_probe`."""
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
-    _projects: set[Project] = field(default_factory=set, init=False, repr=False, compare=False)
-    """The Compose projects of the hosts that were surveyed."""
+    _peers: dict[str, EtcdConfig] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """By host, the settings that can help to discover another host: those from Compose, and those that were observed."""
 
     def pending(self) -> dict[str, PendingRead]:
         """Return the reads that `all` is waiting for, by host. It is safe to call this from another thread."""
@@ -198,7 +198,7 @@ class Surveyor:
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
 
     def _each_host(self, read: Callable[[str], HostFacts | UnreachableHost]) -> dict[str, HostFacts | UnreachableHost]:
-        """Read every host. One on which no etcd is found is read again once its peers' Compose projects are known."""
+        """Read every host. One that shows too little of its etcd is read again once its peers' settings are known."""
 
         def attempt(name: str) -> HostFacts | UnreachableHost | UndiscoveredError:
             try:
@@ -207,9 +207,11 @@ class Surveyor:
                 return error
 
         first, found = self._readers.each(self.remotes, "facts", attempt), {}
-        self._projects.update(filter(None, (project_of(f.conf) for f in first.values() if isinstance(f, HostFacts))))
         for name, result in first.items():
-            if isinstance(result, UndiscoveredError) and not self._projects:
+            if isinstance(result, HostFacts) and (project_of(result.conf) or launcher_of(result.conf)):
+                self._peers[name] = result.conf
+        for name, result in first.items():
+            if isinstance(result, UndiscoveredError) and not self._peers:
                 raise result
             found[name] = read(name) if isinstance(result, UndiscoveredError) else result
         return found
@@ -287,8 +289,11 @@ class Surveyor:
     def one(self, name: str) -> HostFacts:
         """Return the facts of one host, without its data. Raises RemoteError."""
         remote, hints = self.remotes[name], self.hints.get(name, Hints())
+        peers = {} if name in self.lost else self._peers
+        projects = set(filter(None, map(project_of, peers.values())))
+        observed = [conf for host, conf in peers.items() if host != name and launcher_of(conf)]
         try:
-            found = discover(name, remote, hints.unit, () if name in self.lost else self._projects)
+            found = discover(name, remote, hints.unit, projects, given=hints.launching, observed=observed)
         except DiscoveryError as error:
             raise _as_remote_error(error) from None
         bound = preamble.variables(found.conf, found.unit, hints.bin_dir, found.neighbours)

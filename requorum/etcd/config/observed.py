@@ -103,7 +103,8 @@ class ObservedSource(ConfigSource):
         for name, setting in self.settings.items():
             if name in HARMLESS_SETTINGS or name.endswith(("-file", "-allowed-cn", "-allowed-hostname")):
                 settings[name] = replace(setting, value=without_credentials(setting.value))
-        fields = asdict(replace(self, launcher=launcher, settings=settings))
+        launch = replace(self.launch, flags=self.launch.flags.intersection(settings))
+        fields = asdict(replace(self, launcher=launcher, launch=launch, settings=settings))
         del fields["origins"]
         return json.dumps({"version": _RECORD_VERSION, **fields}, default=sorted, indent=2, sort_keys=True) + "\n"
 

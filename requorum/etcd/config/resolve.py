@@ -81,7 +81,11 @@ def follow(commands: Iterable[Command], files: Files, version: str, owner: str, 
     if len(found) > 1:
         places = " and ".join(files.where(one.words[0]) for one in found)
         raise UnfollowedError(f"{owner} can start etcd in several ways, and Requorum cannot determine which: {places}.")
-    command = found[0]
+    return read_start(found[0], files, version)
+
+
+def read_start(command: Command, files: Files, version: str = "") -> Start:
+    """Apply etcd's precedence to a command of etcd itself. Raises ConfigError."""
     flags = dict(read_flags(command.words[1:], files))
     named = {setting_of(key): value._replace(spelling=key) for key, value in command.environment.items()}
     variables = {name: value for name, value in named.items() if name in flags or is_setting(name)}
@@ -113,7 +117,7 @@ def etcd_commands(command: Command, files: Files, depth: int = _MAX_DEPTH) -> It
     """Yield each start of an etcd member that a command leads to."""
     if not command.words or depth == 0:
         return
-    inner = _commands_run_by(command, files)
+    inner = commands_run_by(command, files)
     if inner is not None:
         for one in inner:
             yield from etcd_commands(one, files, depth - 1)
@@ -129,7 +133,7 @@ def _is_etcd(command: Command) -> bool:
     return not command.program and ("etcd" in image or is_configured)
 
 
-def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
+def commands_run_by(command: Command, files: Files) -> list[Command] | None:
     """Return the commands that a script, a shell, a launcher or Docker runs; None for any other program."""
     words, texts = command.words, [plain(word) for word in command.words]
     if in_container := docker.command_in_container(command, files):
@@ -185,6 +189,19 @@ def _launched(command: Command, files: Files) -> list[Command]:
         ):
             return [rest]
     return []
+
+
+def drop_computed(words: Sequence[Traced]) -> list[Traced]:
+    """Leave out the words that may stand for any flags, such as `$OPTIONS`."""
+    kept = []
+    awaits_value = False
+    for word in words:
+        text = plain(word)
+        is_flag = bool(re.match("--?[a-z]", text))
+        if is_flag or awaits_value or UNKNOWN not in text:
+            kept.append(word)
+        awaits_value = is_flag and "=" not in text
+    return kept
 
 
 def read_flags(words: Sequence[Traced], files: Files) -> Iterator[tuple[str, Value]]:

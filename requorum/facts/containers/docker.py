@@ -95,6 +95,8 @@ class Container:
     engine: str = "docker"
     is_removed_on_stop: bool = False
     """It was created with `--rm`."""
+    is_isolated: bool = False
+    """It does not share the host's network."""
 
     @property
     def is_running(self) -> bool:
@@ -241,5 +243,6 @@ def _container(found: dict[str, Any], host_config: dict[str, Any] | None = None)
             tmpfs=tuple(tmpfs),
         ),
         labels=labels,
+        is_isolated=host_config.get("NetworkMode") != "host",
         is_removed_on_stop=bool(host_config.get("AutoRemove")),
     )

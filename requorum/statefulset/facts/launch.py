@@ -12,7 +12,7 @@ from functools import lru_cache
 from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Value
 from requorum.etcd.config.model import ConfigError, MissingFileError, setting_of
-from requorum.etcd.config.resolve import etcd_commands, read_flags
+from requorum.etcd.config.resolve import drop_computed, etcd_commands, read_flags
 from requorum.etcd.config.shell import SHELLS
 from requorum.etcd.config.start_log import LoggedStart
 from requorum.parsing.secrets import HARMLESS_SETTINGS
@@ -201,7 +201,7 @@ def _read_opaque(
 
 def _read_start(command: Command, files: Files, *, is_whole: bool) -> dict[str, str]:
     """Apply etcd's precedence. If the `command` is whole, a setting that it lacks has its default."""
-    words = _drop_computed(command.words[1:])
+    words = drop_computed(command.words[1:])
     is_whole = is_whole and len(words) == len(command.words) - 1
     given = {setting_of(name): value for name, value in command.environment.items()}
     given |= dict(read_flags(words, files))
@@ -224,19 +224,6 @@ def _read_start(command: Command, files: Files, *, is_whole: bool) -> dict[str, 
     if (program := traced.plain(command.words[0])).startswith("/"):
         values[BIN_DIR] = posixpath.dirname(program)
     return {flag: _publish(value) for flag, value in values.items()}
-
-
-def _drop_computed(words: Sequence[traced.Traced]) -> list[traced.Traced]:
-    """Leave out the words that may stand for any flags, such as `$OPTIONS`."""
-    kept = []
-    awaits_value = False
-    for word in words:
-        text = traced.plain(word)
-        is_flag = bool(re.match("--?[a-z]", text))
-        if is_flag or awaits_value or traced.UNKNOWN not in text:
-            kept.append(word)
-        awaits_value = is_flag and "=" not in text
-    return kept
 
 
 def _agree(branches: Sequence[Mapping[str, str]]) -> dict[str, str]:

@@ -1,0 +1,286 @@
+"""Read each source of a member's settings on its host: the process, the launcher's definition, the log and the record."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from requorum.bundle import shell_script
+from requorum.etcd.config import command as parsed
+from requorum.etcd.config import start_log
+from requorum.etcd.config.command import Command, Files
+from requorum.etcd.config.model import ConfigError, Launch, MissingFileError, host_path
+from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
+from requorum.etcd.config.resolve import drop_computed, read_start
+from requorum.etcd.config.systemd import Service, specifiers_of
+from requorum.etcd.config.traced import UNKNOWN, plain
+from requorum.facts.containers.docker import Container
+from requorum.facts.deployment import config_files
+from requorum.facts.deployment import observation_commands as calls
+from requorum.facts.deployment.discovery import Discovered
+from requorum.facts.deployment.discovery_errors import unreadable_file
+from requorum.facts.deployment.observation import (
+    DIRECTORY,
+    LAST_START,
+    PROGRAM,
+    USER,
+    Observation,
+    agree,
+    read_settings,
+)
+from requorum.facts.deployment.observation_commands import Started, UserCommand, build_command
+from requorum.remote import Remote
+from requorum.remote.answers import parse_answer
+from requorum.remote.recording import filtered, omitted
+
+_SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
+_LIBRARIES = ("/lib/lsb/init-functions", "/etc/init.d/functions", "/etc/rc.d/init.d/functions")
+"""Init scripts source these. They set nothing of etcd's, and are too intricate to follow."""
+
+
+@dataclass(frozen=True)
+class Definition:
+    """What the launcher would start now."""
+
+    observation: Observation = field(default_factory=Observation)
+    files: tuple[str, ...] = ()
+    is_direct: bool = False
+    """Every step from the launcher to etcd was followed. Otherwise, the launcher's files only name the script."""
+
+
+@dataclass(frozen=True)
+class Logged:
+    observation: Observation = field(default_factory=Observation)
+    time: str = ""
+    file: str = ""
+
+
+@dataclass
+class Sources:
+    """Asks the host each question once. Every method raises RemoteError."""
+
+    remote: Remote
+    found: Discovered
+    launcher: Launcher
+    container: Container | None
+    launch: Launch
+    """The member's container, as far as it is known. Without one, it has no image."""
+    read: config_files.Files = field(default_factory=config_files.Files)
+    _asked: set[tuple[str, ...]] = field(default_factory=set)
+
+    def ask(self, questions: Iterable[tuple[str, ...]]) -> bool:
+        """Call functions of observation.sh in one round trip. Return whether any of the calls was new."""
+        new = [
+            words for words in dict.fromkeys(questions) if words not in self._asked and UNKNOWN not in "".join(words)
+        ]
+        if not new:
+            return False
+        self._asked.update(new)
+        lines = [shell_script("facts/deployment/observation.sh"), "{", *map(shlex.join, new), "} 2>/dev/null", "true"]
+        result = self.remote.run(filtered(config_files.command((), "\n".join(lines)), omitted), seconds=60)
+        self.read |= parse_answer(self.remote.name, result, config_files.parse, "how etcd is started")
+        return True
+
+    def answer(self, *topic: object) -> str:
+        return self.read.answers.get(" ".join(map(str, topic)), "")
+
+    def inspect(self, aspect: str, path: str) -> str:
+        """Return one of the answers of `show_path` about a path on the host."""
+        if path.startswith("/"):
+            self.ask([("show_path", path)])
+        return self.answer(aspect, path)
+
+    def on_host(self, path: str) -> str:
+        """Return where a path of etcd's is on the host; empty if it is only in the container."""
+        return host_path(path, self.launch.volumes) if self.launch.image and path else path
+
+    def prefetch(self, commands: Sequence[Started]) -> None:
+        questions: list[tuple[str, ...]] = [("show_process", str(pid)) for pid in self.found.processes]
+        questions.append(("show_modified", RECORD))
+        if not self.container:
+            lines = " ".join([self.launcher.start, *(started.line for started in commands)])
+            questions += [("show_text", path, "3") for path in (*calls.find_paths(lines), *self.launcher.files)]
+            if self.launcher.unit:
+                questions.append(("show_unit", self.launcher.unit))
+        self.ask(questions)
+
+    def read_processes(self) -> dict[int, Observation]:
+        """Return the processes that may be the member. Requorum's temporary etcd has its own network, and is left out."""
+        processes = {}
+        for pid, group in self.found.processes.items():
+            is_own = self.container.id in group if self.container else self.answer("on-host", pid)
+            arguments = self.answer("arguments", pid).split("\1")[:-1]
+            if is_own and arguments:
+                environment = dict(pair.partition("=")[::2] for pair in self.answer("environment", pid).split("\1"))
+                command = build_command(arguments, environment, self.answer("directory", pid))
+                process = replace(self.read_command(command, LAST_START, pid), origin="etcd's process")
+                processes[pid] = process.adding({PROGRAM: self.answer("program", pid), USER: self.answer("user", pid)})
+        return processes
+
+    def read_command(self, command: Command, place: str, pid: int = 0) -> Observation:
+        """Return the settings of a command of etcd, with its YAML file as it is now. Also raises DiscoveryError."""
+        words = (command.words[0], *drop_computed(command.words[1:]))
+        known = replace(command, words=words, container=None)
+        observation = Observation(place)
+        # Only the command's own files are given at first, because a container may have another YAML file at a host's path.
+        written = (*words, *(value.text for value in command.environment.values()))
+        texts = {span.path: self.read.texts[span.path] for text in written for char in text for span in char.trail}
+        try:
+            try:
+                start = read_start(known, Files(texts))
+            except MissingFileError as error:
+                observation = observation.adding({"config-file": error.path})
+                start = read_start(known, Files(texts | self._read_config(error.path, pid)))
+        except ConfigError:
+            return observation.adding({DIRECTORY: command.directory})
+        settings = read_settings(start, place)
+        for name, setting in settings.items():
+            if setting.path == start.config_file:
+                settings[name] = replace(setting, path=self.on_host(setting.path) or setting.path)
+        is_whole = bool(start.config_file) or words == command.words
+        return Observation(place, settings, is_whole).adding({DIRECTORY: command.directory})
+
+    def _read_config(self, path: str, pid: int) -> dict[str, str]:
+        if on_host := self.on_host(path):
+            if on_host not in self.read:
+                self.ask([("print_file", on_host)])
+            if reason := self.read.unreadable.get(on_host):
+                raise unreadable_file(self.remote.name, on_host, reason)
+            if on_host in self.read.texts:
+                return {path: self.read.texts[on_host]}
+        if pid:
+            self.ask([("show_through_process", path, str(pid))])
+        elif self._has_engine:
+            self.ask([("show_through_engine", path, self.launch.container, self.launcher.engine)])
+        text = self.answer("inner", pid or self.launch.container, path)
+        return {path: text} if text else {}
+
+    @property
+    def _has_engine(self) -> bool:
+        """A stopped Docker is not asked, because that would start it, and etcd with it."""
+        return bool(self.container and self.container.status != "unknown" and self.launcher.engine)
+
+    def read_definition(self, commands: Sequence[Started]) -> Definition:
+        if self.container:
+            created = self.container.created
+            command = build_command(created.words, created.environment, created.directory or "/")
+            inside = parsed.Container(created.image, self.container.name, created.mounts, (), False, None)
+            return self._follow([UserCommand(replace(command, container=inside), UNKNOWN)]) or Definition()
+        direct = []
+        for started in commands:
+            command = build_command(["sh", "-c", started.line], started.environment, started.directory)
+            direct.append(UserCommand(command, started.user or "root"))
+        if definition := self._follow(direct) or self._follow(self._read_unit()):
+            return definition
+        scripts = [calls.call_blindly(path, text) for path, text in self.read.texts.items() if text.startswith("#!")]
+        return replace(self._follow(scripts) or Definition(), is_direct=False)
+
+    def _read_unit(self) -> list[UserCommand]:
+        if paths := self.answer("unit").split():
+            with suppress(ConfigError):
+                service = Service(
+                    paths, specifiers_of(self.launcher.unit, self.found.specifiers), Files(self.read.texts)
+                )
+                return [UserCommand(command, service.value("User") or "root") for command in service.commands()]
+        return []
+
+    def _follow(self, commands: Sequence[UserCommand]) -> Definition | None:
+        branches = []
+        paths: list[str] = []
+        for call in commands:
+            while True:
+                files = Files(dict.fromkeys(_LIBRARIES, "") | dict(self.read.texts), self.found.specifiers.get("H", ""))
+                starts = list(calls.find_starts(call, files))
+                if not self.ask(("show_text", path, "1") for path in files.absent):
+                    break
+            used = [path for path in files.used if path not in _LIBRARIES]
+            for start in starts:
+                branches.append(self._read_branch(start, used))
+                paths += used
+        return Definition(agree(branches), tuple(dict.fromkeys(paths)), is_direct=True) if branches else None
+
+    def _read_branch(self, start: UserCommand, scripts: Sequence[str]) -> Observation:
+        command = start.command
+        user = start.user.partition(":")[0]
+        if inside := command.container:
+            user = UNKNOWN
+            if not self.container:
+                self.launch = replace(self.launch, image=inside.image, container=inside.name, volumes=inside.volumes)
+                self.launch = replace(self.launch, ports=inside.ports, hosts=inside.hosts)
+        command = self._with_directory(command, scripts)
+        observation = self.read_command(command, f"the command of {self.launcher.name}")
+        observation = replace(observation, origin=" and ".join(scripts) or observation.origin)
+        return observation.adding({PROGRAM: self._locate_program(command), USER: user})
+
+    def _with_directory(self, command: Command, scripts: Sequence[str]) -> Command:
+        """A script that runs `./etcd` and lies next to that program is run in its own directory."""
+        program = plain(command.words[0])
+        if UNKNOWN in command.directory and "/" in program and not program.startswith("/") and not self.launch.image:
+            for script in scripts:
+                beside = replace(command, directory=posixpath.dirname(script))
+                if self.inspect("executable", beside.resolve(program)):
+                    return beside
+        return command
+
+    def _locate_program(self, command: Command) -> str:
+        program = plain(command.words[0])
+        if self.launch.image:
+            return program
+        if "/" in program:
+            return command.resolve(program)
+        search_path = plain(command.environment["PATH"].text) if "PATH" in command.environment else ""
+        paths = [f"{folder}/{program}" for folder in f"{search_path}:{_SEARCH_PATH}".split(":") if folder]
+        self.ask(("show_path", path) for path in paths)
+        return next((path for path in paths if self.answer("executable", path)), UNKNOWN)
+
+    def read_container(self) -> Observation:
+        """Return what a container passes to an entry script, which may add any other setting."""
+        if not self.container:
+            return Observation()
+        created = self.container.created
+        has_flags = any(word.startswith(("--name", "--data-dir", "--config-file")) for word in created.command)
+        flags = created.command if has_flags else ()
+        command = build_command(["etcd", *flags], created.environment, created.directory or "/")
+        observation = self.read_command(command, self.launcher.name)
+        return replace(observation, is_whole=observation.is_whole and bool(observation.get("config-file")))
+
+    def read_log(self, paths: Iterable[str], directory: str) -> Logged:
+        """Return the latest start in these files, in those that the launcher names, and in the launcher's own log."""
+        named = [topic.partition(" ")[2] for topic in self.read.answers if topic.startswith("named-log ")]
+        logs = [("file", path) for path in (*paths, *named)]
+        if self._has_engine:
+            logs.append((self.launcher.engine, self.launch.container))
+        elif self.launcher.unit and not self.container:
+            logs.append(("unit", self.launcher.unit))
+        self.ask(("show_log", start_log.LINES, *log) for log in logs)
+        times = {log: re.findall(r"(\d{4}-\d\d-\d\d)[T ]([\d:]{8})", self.answer("log", *log))[-1:] for log in logs}
+        if not any(times.values()):
+            return Logged()
+        kind, name = max(times, key=lambda log: times[log])
+        start = start_log.parse_last_start(self.answer("log", kind, name))
+        observation = replace(self._read_logged(start, directory), origin="etcd's log")
+        return Logged(observation, " ".join(times[kind, name][0]), name if kind == "file" else "")
+
+    def _read_logged(self, start: start_log.LoggedStart, directory: str) -> Observation:
+        words = start.arguments or [UNKNOWN, UNKNOWN]
+        if start.config_file:
+            words = [words[0], f"--config-file={start.config_file}"]
+        command = self._with_directory(build_command(words, start.variables, directory), list(self.read.texts))
+        observation = self.read_command(command, LAST_START).adding({PROGRAM: self._locate_program(command)})
+        return observation if observation.is_whole else observation.adding(start.effective | start.further)
+
+    def read_record(self, record: ObservedSource | None) -> Observation:
+        """Return what a recovery has saved. If etcd had a YAML file, its present content counts."""
+        if record is None:
+            return Observation()
+        observation = Observation(RECORD, record.settings, record.is_whole).adding(dict.fromkeys(record.unset, ""))
+        if path := observation.get("config-file"):
+            present = self.read_command(build_command(["etcd", f"--config-file={path}"], {}, ""), LAST_START)
+            if present.is_whole:
+                observation = replace(present, origin=RECORD)
+        values = {PROGRAM: record.launch.executable, USER: record.user, DIRECTORY: record.directory}
+        return observation.adding({name: value for name, value in values.items() if value})

@@ -1,0 +1,27 @@
+"""Observe a member whose files and process are on this machine."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+from requorum.engine.survey.observation import Started, observe
+from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
+from requorum.facts.deployment.config_files import Files
+from requorum.facts.deployment.discovery import Discovered
+from tests.unit.local_shell import LocalShell
+
+
+class FakeRemote(LocalShell):
+    host = SimpleNamespace(address="192.0.2.1")
+
+
+def look(
+    line="opaque", *, pid=0, log=None, record="", given=None, peers=(), container=None, remote=None
+) -> ObservedSource:
+    found = Discovered(files=Files({RECORD: record}), processes={pid: ""} if pid else {})
+    launcher = Launcher("commands", "the launcher", line, "stop", log_files=(str(log),) if log else ())
+    return observe("etcd-1", remote or FakeRemote(), found, launcher, container, [Started(line)], given or {}, peers)
+
+
+def as_flags(settings) -> str:
+    return " ".join(f"--{name} {value}" for name, value in settings.items())

@@ -1,0 +1,134 @@
+"""The settings of a member that is down, and has neither data nor a log. tests/tail has those of a real etcd."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from requorum.etcd.config.compose.project import Created
+from requorum.etcd.config.model import Port
+from requorum.etcd.config.observed import parse_record
+from requorum.facts.containers.docker import Container
+from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.remote.recording import recorded_output
+from tests.unit.engine.survey.observing import FakeRemote, as_flags, look
+
+CLUSTER = "m0=http://192.0.2.10:2380,m1=http://192.0.2.1:2380"
+
+
+def flags(name="m1", address="192.0.2.1", data="/srv/lost/m1"):
+    settings = {"name": name, "data-dir": data, "initial-cluster": CLUSTER}
+    settings |= dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), f"http://{address}:2380")
+    settings |= dict.fromkeys(("listen-client-urls", "advertise-client-urls"), f"http://{address}:2379")
+    return as_flags(settings)
+
+
+@pytest.fixture
+def etcd(tmp_path):
+    (tmp_path / "etcd").touch(0o755)
+    return tmp_path / "etcd"
+
+
+@pytest.fixture
+def script(tmp_path):
+    def write(text):
+        (tmp_path / "start.sh").write_text(f"#!/bin/sh\n{text}\n")
+        return f"{tmp_path}/start.sh"
+
+    return write
+
+
+def refusal(*arguments, **options):
+    with pytest.raises(DiscoveryError) as error:
+        look(*arguments, **options)
+    assert error.value.problem.code == "settings-unknown"
+    return error.value.problem
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "su -s /bin/sh etcd -c 'nohup {} {} &'",
+        "nohup runuser -u etcd -- {} {} > /dev/null 2>&1 &",
+        "sudo -u etcd {} {}",
+        "exec chpst -u etcd:etcd {} {}",
+        "setsid setpriv --reuid etcd --regid etcd --init-groups {} {}",
+        ". /lib/lsb/init-functions\ncase $1 in\nstart) start-stop-daemon --start -b --chuid etcd --exec {0} -- {1};;\n"
+        "stop) start-stop-daemon --stop --exec {0};;\nesac",
+    ],
+)
+def test_a_script_is_followed_through_a_change_of_user(etcd, script, line):
+    path = script(line.format(etcd, flags()))
+    source = look(f"{path} start")
+    assert (source.user, source.launch.executable, source.launcher.files) == ("etcd", str(etcd), (path,))
+    assert source.parse({}).data_dir == "/srv/lost/m1"
+    assert source.parse({}).locate("name") == f"--name in {path}"
+
+
+def test_a_script_is_found_through_the_files_of_an_unknown_supervisor(etcd, script, tmp_path):
+    (tmp_path / "jobs").write_text(f"run {script(f'./etcd {flags()}')}\n")
+    line = f"watchdog -c {tmp_path}/jobs"
+    assert "etcd's user." in refusal(line).summary
+    source = look(line, given={"user": "etcd"})
+    assert (source.launch.executable, source.directory) == (str(etcd), str(tmp_path))
+
+    script(f"./etcd {flags(data='${DATA:-/srv/default}')}")
+    assert "etcd's data-dir." in refusal(line).summary
+
+
+def test_the_definition_counts_before_the_record(etcd):
+    record = look(f"{etcd} {flags()} --force-new-cluster --quota-backend-bytes 1 --wal-dir /wal").record()
+    conf = look(f"{etcd} {flags()} --quota-backend-bytes 2", record=record).parse({})
+    assert [conf.get(name) for name in ("force-new-cluster", "quota-backend-bytes", "wal-dir")] == ["", "2", ""]
+
+
+def test_neither_a_branch_nor_the_inventory_hides_a_forced_start(etcd, script):
+    path = script(f"if probe; then {etcd} {flags()}; else {etcd} {flags()} --force-new-cluster; fi")
+    assert look(path, given={"force-new-cluster": "false"}).settings["force-new-cluster"].value == "true"
+
+
+def test_a_value_of_the_others_needs_evidence_on_this_host(etcd, script, tmp_path):
+    peer = look(f"{etcd} {flags('m0', '192.0.2.10', f'{tmp_path}/m0')}").parse({})
+    path = script(f"{etcd} {flags(name='$(whoami)', data='$(where)')}")
+    (tmp_path / "m1").mkdir()
+    problem = refusal(path, peers=[peer])
+    assert "etcd's data-dir." in problem.summary
+    assert f'suggest "{tmp_path}/m1"' in problem.remedy
+
+    (tmp_path / "m1/member").mkdir()
+    source = look(path, peers=[peer])
+    assert (source.parse({}).name, source.parse({}).data_dir) == ("m1", f"{tmp_path}/m1")
+    assert source.origins == f"{path}, the other members"
+
+
+def test_a_computed_address_is_the_one_that_the_others_list(etcd, script):
+    peer = look(f"{etcd} {flags('m0', '192.0.2.10')}").parse({})
+    conf = look(script(f"{etcd} {flags(address='$(hostname -i)')}"), peers=[peer]).parse({})
+    assert (conf.peer_urls, conf.client_urls) == (("http://192.0.2.1:2380",), ("http://192.0.2.1:2379",))
+
+
+def test_the_paths_of_a_container_are_read_through_its_volumes(tmp_path):
+    (tmp_path / "etcd.yml").write_text("name: m1\ndata-dir: /inner/data\n")
+    words = ("etcd", "--config-file=/inner/etcd.yml")
+    created = Created("etcd:3.5", command=words, mounts=((str(tmp_path), "/inner"),), ports=(Port("", 1, 2379),))
+    source = look(container=Container("abc", "etcd", "unknown", created=created, is_isolated=True))
+    conf = source.parse({})
+    assert (conf.data_dir, conf.client_ports) == (f"{tmp_path}/data", {1})
+    assert conf.locate("name") == f"name in {tmp_path}/etcd.yml"
+    assert parse_record(source.record()).launch == source.launch
+
+
+def test_no_secret_is_recorded(etcd, script):
+    remote = FakeRemote()
+    source = look(f"PASSWORD=hush {script(f'{etcd} {flags()} --initial-cluster-token hush')}", remote=remote)
+    assert source.settings["initial-cluster-token"].value == "hush"
+    assert "hush" not in source.record() + "".join(remote.asked)
+    assert {recorded_output(command, "hush") for command in remote.asked} == {"[4 characters not recorded]"}
+
+
+def test_a_damaged_or_newer_record_shows_nothing(etcd):
+    record = look(f"{etcd} {flags()}").record()
+    assert look(record=record).record() == record
+    for text in (record[:50], "[]", json.dumps(json.loads(record) | {"version": 2})):
+        assert "data-dir" in refusal(record=text).summary
