@@ -24,6 +24,7 @@ STARTS_PROGRAMS = (
     "tests/unit/docs/test_hazards_page.py",
     "tests/unit/engine/backups/test_fetch.py",
     "tests/unit/engine/survey/test_member_data.py",
+    "tests/unit/engine/survey/test_observation.py",
     "tests/unit/engine/survey/test_settling.py",
     "tests/unit/engine/survey/test_survey_batches.py",
     "tests/unit/engine/survey/test_wal_cache.py",

@@ -38,6 +38,7 @@ def running(folder, *words):
     with log.open("w") as output, subprocess.Popen(words, cwd=folder, stderr=output) as process:
         try:
             until("etcd serves", lambda: "strongly discouraged" in log.read_text())
+            until("it has saved its URLs", lambda: b"clientURLs" in (folder / "data/member/snap/db").read_bytes())
             yield process.pid
         finally:
             process.terminate()

@@ -86,6 +86,8 @@ def observe(
         launchers = filter(None, (launcher, record.launcher if record else None, *map(launcher_of, peers)))
         paths = [path for known_launcher in launchers for path in known_launcher.log_files]
         logged = sources.read_log([*_list_log_outputs(sources, so_far), *paths, START_OUTPUT], so_far.get(DIRECTORY))
+    if (logged.observation.is_forced or saved.is_forced) and _was_edited(sources, definition, logged):
+        ranked.append(Observation().adding({FORCE_FLAG: ""}))  # A file that still has the flag ranks higher.
     if container or logged.time >= sources.answer("modified", RECORD):
         ranked += [logged.observation, passed, saved]
     else:
@@ -147,9 +149,9 @@ def _rank_present(
     defined = definition.observation
     ranked = [source.select(FORCE_FLAG) for source in (defined, process) if source.is_forced]
     ranked.append(inventory)
-    if not defined.shows(FORCE_FLAG):
-        for path in definition.files:
-            if others.is_mentioned(FORCE_FLAG, sources.read.texts[path]):
+    if not (definition.is_direct and defined.shows(FORCE_FLAG)):
+        for path, text in sources.read.texts.items():
+            if others.is_mentioned(FORCE_FLAG, text):
                 ranked.append(Observation(path).adding({FORCE_FLAG: "true"}))
     ranked += [defined.select(*_OF_THE_NEXT_START), process, replace(defined, is_whole=False)]
     if (
@@ -163,6 +165,13 @@ def _rank_present(
             ranked.append(saved.select(*inherited))
         ranked.append(defined)
     return ranked
+
+
+def _was_edited(sources: Sources, definition: Definition, logged: Logged) -> bool:
+    """Return whether a script that starts etcd is newer than both the log and the record."""
+    sources.ask(("show_modified", path) for path in definition.files)
+    latest = max(logged.time, sources.answer("modified", RECORD))
+    return any(sources.answer("modified", path) > latest for path in definition.files)
 
 
 def _complete(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 
@@ -81,6 +82,17 @@ def test_the_definition_counts_before_the_record(etcd):
     record = look(f"{etcd} {flags()} --force-new-cluster --quota-backend-bytes 1 --wal-dir /wal").record()
     conf = look(f"{etcd} {flags()} --quota-backend-bytes 2", record=record).parse({})
     assert [conf.get(name) for name in ("force-new-cluster", "quota-backend-bytes", "wal-dir")] == ["", "2", ""]
+
+
+def test_a_logged_force_counts_until_a_script_with_computed_flags_is_edited(etcd, script, tmp_path):
+    log = tmp_path / "etcd.log"
+    log.write_text("2020-01-02 00:13:47.473555 I | embed: force new cluster\n")
+    path = script(f"{etcd} {flags()} --wal-dir /wal $(options)")
+    assert "force-new-cluster" not in look(path, log=log).settings
+    os.utime(path, (0, 0))
+    assert "force-new-cluster" in look(path, log=log).settings
+    script(f"{etcd} {flags()} --wal-dir /wal $(echo --force-new-cluster)")
+    assert "force-new-cluster" in look(path, log=log).settings
 
 
 def test_neither_a_branch_nor_the_inventory_hides_a_forced_start(etcd, script):
