@@ -124,6 +124,8 @@ def _discover_launcher(
         _refuse(_check_entry(name, remote, container))
     source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
     conf = source.parse({})
+    if not container:
+        _refuse(_check_launch(name, remote, found, source.launch))
     launchers.require_lasting_data(name, recognized, conf)
     neighbours = find_neighbours(found, source.launcher.unit, conf, is_named=bool(clues.unit))
     return Deployment(source.launcher.unit, source, conf, neighbours)
@@ -137,6 +139,9 @@ def _with_files(name: str, remote: Remote, found: Discovered, judge: Callable[[D
         except UnreadFileError as error:
             files = _read(name, remote, config_files.command(error.paths, error.questions), config_files.parse)
             files |= config_files.Files(missing=tuple(path for path in error.paths if path not in files))
+            if found.files | files == found.files:  # Asking again would never end.
+                expected = "an answer about how etcd is started"
+                raise RemoteError(name, expected=expected, found="none", advice=NOT_UNDERSTOOD) from None
             found = replace(found, files=found.files | files)
 
 

@@ -33,6 +33,7 @@ def printed_files(texts: Mapping[str, str | bytes]) -> str:
 class FakeSystemdHost:
     """Runs batches in bash, with every system directory moved under `root`."""
 
+    name = "h"
     root: Path
     round_trips: int = 0
     printed: list[str] = field(default_factory=list)
@@ -59,7 +60,7 @@ class FakeSystemdHost:
         self.write({"/proc/sys/kernel/hostname": "m1\n"})
         return {name: self.run(command) for name, command in commands.items()}
 
-    def run(self, command: str, variables: Mapping[str, str] | None = None) -> Output:
+    def run(self, command: str, variables: Mapping[str, str] | None = None, **_: object) -> Output:
         if not (self.root / "fakes/podman").exists():  # A test must not reach this machine's own.
             stand_in(self.root / "fakes", "podman", "exit 125")
         shell = LocalShell(stand_in(self.root / "fakes", "systemctl", _SYSTEMCTL), variables=variables or {})

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 import shlex
+from types import SimpleNamespace
 
 import pytest
 
 from requorum import invocation
+from requorum.engine.survey.describe import describe_commands
 from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.model import URL_SETTINGS
 from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.inventory.model import Launching
+from requorum.remote import RemoteError
 from requorum.request import Request
 from tests.unit.etcd.units import CONF, OWN, flags, unit, variables
 from tests.unit.facts.deployment.test_discovery import MEMBER, SYSTEM, error_on, found_on
@@ -181,9 +184,9 @@ def test_refusal_of_init_repeats_its_command(host: FakeSystemdHost) -> None:
 
 def test_commands_win_over_a_unit_and_are_not_run(host: FakeSystemdHost) -> None:
     host.write({OWN: MEMBER})
-    launcher = launcher_on(host, f"touch {host.root}/ran; systemctl start etcd")
+    launcher = launcher_on(host, "touch /etc/ran; systemctl start etcd")
     assert (launcher.kind, launcher.unit) == ("commands", "etcd.service")
-    assert not (host.root / "ran").exists()
+    assert not (host.root / "etc/ran").exists()
 
 
 @pytest.mark.parametrize(
@@ -197,3 +200,16 @@ def test_commands_win_over_a_unit_and_are_not_run(host: FakeSystemdHost) -> None
 def test_commands_do_not_lift_a_refusal(host: FakeSystemdHost, files: dict[str, str], code: str) -> None:
     host.write(files)
     assert refusal_on(host, "/opt/kv/run") == code
+
+
+def test_question_without_an_answer_is_not_repeated(host: FakeSystemdHost) -> None:
+    """The fake host removes its root from the path, so its answer is about another one."""
+    with pytest.raises(RemoteError, match="an answer about how etcd is started"):
+        source_on(host, f"{host.root}/run.sh")
+
+
+def test_confirmation_shows_each_pair_of_commands_once(host: FakeSystemdHost) -> None:
+    conf = source_on(host, "sv up kv").parse({})
+    hosts = [SimpleNamespace(name="a", conf=conf), SimpleNamespace(name="b", conf=conf)]
+    text = "To stop and start etcd on a, b, Requorum runs:\n  false\n  sv up kv"
+    assert describe_commands(hosts) == [("Commands", text)]  # type: ignore[arg-type]
