@@ -5,7 +5,6 @@ Invariant: following the advice starts no member that is not serving now, and de
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from shlex import quote
 
@@ -23,7 +22,6 @@ Edit = Mapping[str, str | None]
 """The new value of each setting, or None to remove it."""
 
 _GUIDE = "docs/guides/data-only.md"
-_STARTS_CONTAINER = re.compile(r"\b(docker|podman) +(container +)?start\b")
 _ONE_AT_A_TIME = "Wait until it serves before you change another member. Writes pause if the quorum needs this one."
 
 
@@ -34,23 +32,29 @@ def describe_edit(facts: HostFacts, edit: Edit) -> str:
     if process_with_detached_files(facts):
         return "Do not stop etcd or change its settings yet, because its data exists only in open files."
     change = _describe_values(conf, edit)
+    places = dict.fromkeys(conf.source.place_of(conf.settings.get(setting)) for setting in edit)
+    instruction = f"In {' and '.join(places)}, {change}."
     if launcher is None or conf.launch is None:
-        return f"In {conf.place}, {change}. {RERUN}"
-    keeps_container = launcher.kind == "container" or _STARTS_CONTAINER.search(facts.unit.exec_start + launcher.start)
-    if launcher.engine and keeps_container and not conf.launch.config_file:
+        return f"{instruction} {RERUN}"
+    if launcher.reuses_container and not _is_in_files(conf, edit):
         return lines(_describe_new_container(facts, launcher, conf.launch.container, change), RERUN)
-    if facts.api.is_healthy:
+    if launcher.is_lost_on_stop:
+        return f"{instruction} Do not stop the container, which has --rm, until the inventory has its `start_command`."
+    stop = lines(f"{instruction} Then stop etcd:", command(_stop_command(facts, launcher)))
+    if facts.processes and not launcher.engine:  # A supervisor may signal only the script that has started etcd.
+        stop = lines(stop, "If its process is left behind, end it with SIGTERM.")
+    if not facts.api.is_healthy:
         return lines(
-            f"In {conf.place}, {change}. Then restart etcd:",
-            command(_chain(_reload_command(launcher), facts.advisor.restart_command(facts))),
-            f"{_ONE_AT_A_TIME} {RERUN}",
+            stop, "Leave it stopped.", "" if conf.launch.config_file else _describe_inventory_entry(edit), RERUN
         )
-    return lines(
-        f"In {conf.place}, {change}. Then run this, and leave etcd stopped:",
-        command(_reload_stopped_command(facts, launcher)),
-        "" if conf.launch.config_file else _describe_inventory_entry(edit),
-        RERUN,
-    )
+    if launcher.kind == "commands":  # The present start command may itself have the old value.
+        return lines(stop, f"Start it again with the edited settings. {_ONE_AT_A_TIME} {RERUN}")
+    return lines(stop, "Start it again:", command(launcher.start), f"{_ONE_AT_A_TIME} {RERUN}")
+
+
+def _is_in_files(conf: EtcdConfig, edit: Edit) -> bool:
+    """Return whether the settings are in files of the host, which even a container reads at each start."""
+    return bool(conf.launch and conf.launch.config_file) or all(map(conf.line_of, edit))
 
 
 def _describe_values(conf: EtcdConfig, edit: Edit) -> str:
@@ -90,23 +94,21 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
     )
 
 
-def _reload_command(launcher: Launcher) -> str:
-    """Return the command with which the launcher reads its definition again; empty if none is known."""
-    if launcher.kind == "supervisord":
-        control, _, program = launcher.stop.rpartition(" stop ")
-        group = program.strip("'").partition(":")[0]
-        return f"{control} update {quote(group)}"
-    return "systemctl daemon-reload" if launcher.kind == "unit" else ""
-
-
-def _reload_stopped_command(facts: HostFacts, launcher: Launcher) -> str:
-    reload = _chain(_reload_command(launcher), launcher.stop)
-    if launcher.kind != "supervisord" or facts.unit.fenced:
+def _stop_command(facts: HostFacts, launcher: Launcher) -> str:
+    """Return the command that stops etcd, and makes the launcher read its definition again."""
+    if launcher.kind != "supervisord":
+        may_be_in_unit = launcher.unit and launcher.kind != "container"
+        return _chain("systemctl daemon-reload" if may_be_in_unit else "", launcher.stop)
+    control, _, program = launcher.stop.rpartition(" stop ")
+    group = program.strip("'").partition(":")[0]
+    reload = _chain(f"{control} update {quote(group)}", launcher.stop)
+    if facts.unit.fenced:
         return reload
     # supervisord starts a program whose definition has changed.
     directory = quote(facts.conf.data_dir)
     fence = f"{directory}/{FENCE_NAME}"
-    create = "" if facts.machine.data_exists else f"mkdir -p {directory}"
+    owner = quote(facts.advisor.owner(facts) or "root")
+    create = "" if facts.machine.data_exists else f"install -d -m 700 -o {owner} {directory}"
     return _chain(create, f"touch {fence}", reload, f"rm {fence}")
 
 

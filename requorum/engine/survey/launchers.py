@@ -86,7 +86,10 @@ def without_leftovers(found: Discovered, clues: Clues) -> Discovered:
         if len(meant) == 1 and foreign.likely_members(replace(found, containers=tuple(meant))):
             kept = [other for other in found.containers if other in meant or other.project or not other.stays_stopped]
             return replace(found, containers=tuple(kept))
-    return found
+    # The advice for changing a setting leaves the previous container under such a name.
+    set_aside = tuple(f"{container.name}-old" for container in found.containers)
+    kept = [other for other in found.containers if other.is_in_use or not other.name.startswith(set_aside)]
+    return replace(found, containers=tuple(kept))
 
 
 def wanted_units(found: Discovered, clues: Clues) -> list[str]:
@@ -317,6 +320,7 @@ def _put_in_container(choice: Recognized, container: Container) -> Recognized:
         unit=choice.launcher.unit or (DOCKER if container.engine == "docker" else ""),
         engine=container.engine,
         restart_policy=container.restart,
+        reuses_container=not choice.creates_container,
         is_lost_on_stop=container.is_removed_on_stop and not choice.creates_container,
     )
     return replace(choice, launcher=launcher, container=container)

@@ -39,6 +39,8 @@ class Launcher:
     """That container's policy."""
     is_lost_on_stop: bool = False
     """The container has `--rm`, and nothing is known to create it again."""
+    reuses_container: bool = field(default=False, kw_only=True)
+    """A start runs the existing container again, so another setting takes a new container."""
     log_files: tuple[str, ...] = ()
     """The files that etcd logs to. Without any, the log is the container's, or else the unit's."""
     files: tuple[str, ...] = ()

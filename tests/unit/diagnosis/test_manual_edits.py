@@ -16,7 +16,7 @@ from requorum.diagnosis.manual_edits import describe_edit, unchanged_settings_ta
 from requorum.etcd.config.model import Launch, Setting
 from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
 from requorum.facts.host import HostFacts
-from requorum.runtimes.systemd import Systemd
+from requorum.runtimes.data_only.runtime import DataOnlyProgram
 from tests.unit.builders import emptied, healthy, leaderless, members, name, names, peer, process, stopped
 from tests.unit.diagnosis import test_addresses as addresses
 from tests.unit.procedures.quota import test_procedure as quota
@@ -31,18 +31,10 @@ DOCKER = Launcher(
     "docker stop etcd",
     engine="docker",
     restart_policy="always",
+    reuses_container=True,
 )
 SUPERVISORD = Launcher("supervisord", "the program etcd", "supervisorctl start etcd", "supervisorctl stop etcd")
 UNFORCE = {"force-new-cluster": None}
-
-
-class DataOnly(Systemd):
-    edits_settings = False
-
-
-@pytest.fixture(autouse=True)
-def _current_runbook(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(bundle, "has_step_function", lambda _: tmp_path != bundle.ROOT)
 
 
 def observed(facts: HostFacts, launcher: Launcher = DOCKER, **more: str) -> HostFacts:
@@ -50,7 +42,7 @@ def observed(facts: HostFacts, launcher: Launcher = DOCKER, **more: str) -> Host
     values |= {setting.replace("_", "-"): value for setting, value in more.items()}
     settings = {setting: Setting(value, "the log", 0) for setting, value in values.items()}
     source = ObservedSource(launcher, Launch("/usr/bin/etcd", container="etcd" if launcher.engine else ""), settings)
-    return replace(facts, conf=source.parse({}), unit=replace(facts.unit, advisor=DataOnly()))
+    return replace(facts, conf=source.parse({}), unit=replace(facts.unit, advisor=DataOnlyProgram()))
 
 
 def paste(advice: str, fake: str) -> list[str]:
@@ -153,3 +145,14 @@ def test_another_program_of_the_supervisor_is_not_the_member() -> None:
     other = replace(process(), argv=("etcd", "--name=test", "--data-dir=/srv/test"), group="/system.slice/etcd.service")
     assert not is_other_etcd(healthy(0), other)
     assert is_other_etcd(observed(healthy(0), SUPERVISORD), other)
+
+
+def test_a_start_command_that_has_the_flag_is_not_offered() -> None:
+    launcher = Launcher("commands", "the inventory's start command", "etcd --force-new-cluster", "pkill etcd")
+    assert launcher.start not in describe_edit(observed(healthy(0), launcher), UNFORCE)
+
+
+@pytest.mark.parametrize("reuses", [True, False])
+def test_a_unit_needs_a_new_container_only_if_it_attaches_to_one(reuses: bool) -> None:
+    launcher = replace(DOCKER, kind="unit", unit="etcd.service", reuses_container=reuses)
+    assert ("docker create" in describe_edit(observed(healthy(0), launcher), UNFORCE)) is reuses

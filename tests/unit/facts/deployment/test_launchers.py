@@ -213,3 +213,11 @@ def test_confirmation_shows_each_pair_of_commands_once(host: FakeSystemdHost) ->
     hosts = [SimpleNamespace(name="a", conf=conf), SimpleNamespace(name="b", conf=conf)]
     text = "To stop and start etcd on a, b, Requorum runs:\n  false\n  sv up kv"
     assert describe_commands(hosts) == [("Commands", text)]  # type: ignore[arg-type]
+
+
+def test_container_that_was_set_aside_for_an_edit_is_ignored(host: FakeSystemdHost) -> None:
+    add_container(host)
+    add_container(host, "kv-old-20270101-120000")
+    launcher = launcher_on(host)
+    assert launcher.start == "docker start kv"
+    assert launcher.reuses_container
