@@ -38,7 +38,6 @@ def running(folder, *words):
     with log.open("w") as output, subprocess.Popen(words, cwd=folder, stderr=output) as process:
         try:
             until("etcd serves", lambda: "strongly discouraged" in log.read_text())
-            until("it has saved its URLs", lambda: b"clientURLs" in (folder / "data/member/snap/db").read_bytes())
             yield process.pid
         finally:
             process.terminate()
@@ -66,7 +65,8 @@ def test_each_source_shows_the_same_member(members):
         assert look(record=live.record()).record() == live.record()
 
         (folder / "etcd.log").unlink()
-        given = {name: settings[name] for name in ("data-dir", "listen-peer-urls", "listen-client-urls")}
+        # The database of a new member may lack its client URLs.
+        given = {name: settings[name] for name in settings.keys() - {"name", "initial-advertise-peer-urls"}}
         assert values_of(look(given={**given, "program": program, "force-new-cluster": ""}), settings) == settings
 
         shutil.rmtree(folder / "data")
