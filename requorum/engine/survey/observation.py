@@ -32,7 +32,7 @@ from requorum.facts.deployment.observation import (
     list_unknown,
 )
 from requorum.facts.deployment.observation_commands import Started as Started
-from requorum.facts.deployment.observation_commands import find_unit
+from requorum.facts.deployment.observation_commands import find_redirections, find_unit
 from requorum.facts.machine.process import FORCE_FLAG
 from requorum.facts.state.database import read_database
 from requorum.problems import Problem
@@ -86,6 +86,8 @@ def observe(
         launchers = filter(None, (launcher, record.launcher if record else None, *map(launcher_of, peers)))
         paths = [path for known_launcher in launchers for path in known_launcher.log_files]
         logged = sources.read_log([*_list_log_outputs(sources, so_far), *paths, START_OUTPUT], so_far.get(DIRECTORY))
+    if not inventory.shows("data-dir"):
+        _require_log_explained(name, sources, definition, logged)
     if (logged.observation.is_forced or saved.is_forced) and _was_edited(sources, definition, logged):
         ranked.append(Observation().adding({FORCE_FLAG: ""}))  # A file that still has the flag ranks higher.
     if container or logged.time >= sources.answer("modified", RECORD):
@@ -97,6 +99,9 @@ def observe(
 
     known = _complete(name, sources, ranked, peers, has_definition=bool(definition.files or container))
     sources.launcher = _complete_launcher(sources, known, pid, logged, record)
+    if not (pid or container or sources.launcher.log_files):
+        text = "\n".join((launcher.start, *(sources.read.texts[path] for path in definition.files)))
+        sources.launcher = replace(sources.launcher, log_files=find_redirections(text))
     return _build_source(name, sources, known, definition)
 
 
@@ -165,6 +170,22 @@ def _rank_present(
             ranked.append(saved.select(*inherited))
         ranked.append(defined)
     return ranked
+
+
+def _require_log_explained(host: str, sources: Sources, definition: Definition, logged: Logged) -> None:
+    """Raise DiscoveryError if an unchanged script has another data directory than the log, so that it may be misread."""
+    defined = definition.observation.resolve("data-dir")
+    used = logged.observation.resolve("data-dir")
+    is_latest = logged.time >= sources.answer("modified", RECORD)
+    if (
+        definition.files
+        and defined
+        and used not in ("", defined)
+        and is_latest
+        and not _was_edited(sources, definition, logged)
+    ):
+        reason = f"Its log shows {used}, but {definition.observation.settings['data-dir'].path} has {defined}."
+        raise DiscoveryError(_ask_for(host, {"data-dir": None}, reason))
 
 
 def _was_edited(sources: Sources, definition: Definition, logged: Logged) -> bool:

@@ -212,8 +212,9 @@ class Sources:
                 self.launch = replace(self.launch, image=inside.image, container=inside.name, volumes=inside.volumes)
                 self.launch = replace(self.launch, ports=inside.ports, hosts=inside.hosts)
         command = self._with_directory(command, scripts)
-        observation = self.read_command(command, f"the command of {self.launcher.name}")
-        observation = replace(observation, origin=" and ".join(scripts) or observation.origin)
+        observation = self.read_command(command, self.launcher.name)
+        files = filter(None, (*scripts, self.on_host(observation.get("config-file"))))
+        observation = replace(observation, origin=", ".join(files) or observation.origin)
         return observation.adding({PROGRAM: self._locate_program(command), USER: user})
 
     def _with_directory(self, command: Command, scripts: Sequence[str]) -> Command:

@@ -67,6 +67,12 @@ def find_paths(line: str) -> list[str]:
     return paths
 
 
+def find_redirections(script: str) -> tuple[str, ...]:
+    """Return the files to which a script sends etcd's output. They may not exist until etcd starts."""
+    pattern = r"^[^#\n]*\betcd +-[^\n;>]*>>? *(?!/dev/)(/[\w./-]+) +2>&1"
+    return tuple(dict.fromkeys(re.findall(pattern, script.replace("\\\n", " "), re.MULTILINE)))
+
+
 def call_blindly(path: str, text: str) -> UserCommand:
     """Return a call of a script whose caller cannot be followed, and may pass any arguments and variables."""
     environment = dict.fromkeys(set(re.findall(r"\$\{?([A-Za-z_]\w*)", text)) - {"HOSTNAME"}, UNKNOWN)

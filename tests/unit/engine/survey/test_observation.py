@@ -95,6 +95,16 @@ def test_a_logged_force_counts_until_a_script_with_computed_flags_is_edited(etcd
     assert "force-new-cluster" in look(path, log=log).settings
 
 
+def test_a_log_that_contradicts_an_unchanged_script_leaves_the_directory_unknown(etcd, script, tmp_path):
+    log = tmp_path / "etcd.log"
+    path = script(f"{etcd} {flags(data='${DATA:-/srv/default}')} >> {log} 2>&1")
+    assert look(path).launcher.log_files == (str(log),)
+    log.write_text("2020-01-02 00:13:47.473555 I | embed: data dir = /srv/inherited\n")
+    assert look(path).parse({}).data_dir == "/srv/default"
+    os.utime(path, (0, 0))
+    assert "Its log shows /srv/inherited" in refusal(path).summary
+
+
 def test_neither_a_branch_nor_the_inventory_hides_a_forced_start(etcd, script):
     path = script(f"if probe; then {etcd} {flags()}; else {etcd} {flags()} --force-new-cluster; fi")
     assert look(path, given={"force-new-cluster": "false"}).settings["force-new-cluster"].value == "true"
