@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from requorum.runtimes.data_only.changes import PlaceFence, StartLauncher, StopLauncher
+from requorum.runtimes.data_only.changes import PlaceFence, RemoveFence, StartLauncher, StopLauncher
 from tests.unit.local_shell import LocalShell
 
 
@@ -37,6 +37,7 @@ def run(etcds, tmp_path):
         changes = {
             "start": StartLauncher("host", start.format(etcd=f"{programs}/etcd --data-dir {data}"), stop, serves=False),
             "fence": PlaceFence("host", f"{data}/proxy"),
+            "unfence": RemoveFence("host", f"{data}/proxy"),
             "stop": QuickStop("host", command=stop),
         }
         for name, change in changes.items():
@@ -44,7 +45,8 @@ def run(etcds, tmp_path):
         (tmp_path / "all").write_text(f"""set -e
 ip link set lo up
 for directory in /run /var/log; do mount -t tmpfs none $directory; done
-bash start
+mkdir data && mount -t tmpfs none data
+bash start || {{ ! pidof etcd && exit 3; }}
 bash fence
 bash stop && stopped=yes
 {check}""")
@@ -78,3 +80,16 @@ def test_a_stop_command_without_effect_fails_and_kills_nothing(run):
     result = run("{etcd}", "true", '[ ! "$stopped" ] && pidof etcd')
     assert result.exit == 0, result.stderr
     assert "after this stop command: true" in result.stderr
+
+
+@pytest.mark.parametrize(("then", "left"), [("true", ["proxy"]), ("bash unfence", [])])
+def test_the_fence_is_also_beneath_the_mount_of_a_data_disk(run, tmp_path, then, left):
+    result = run("{etcd}", "kill $(pidof etcd)", f"{then} && mountpoint data")
+    assert result.exit == 0, result.stderr
+    assert [path.name for path in (tmp_path / "data").iterdir()] == left
+
+
+def test_an_etcd_that_starts_on_other_data_is_stopped_again(run):
+    result = run("{etcd}-other", "kill $(pidof etcd)", "true")
+    assert result.exit == 3
+    assert "data-other/member/snap/db instead" in result.stderr

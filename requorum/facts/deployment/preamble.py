@@ -75,6 +75,7 @@ def _launcher(source: ObservedSource, data_dir: str) -> dict[str, str]:
         "etcd_launcher": launcher.kind,
         "etcd_engine": launcher.engine,
         "etcd_user": "" if source.launch.image else source.user,
+        "etcd_directory": "" if source.launch.image else source.directory,
         "etcd_fence": f"{data_dir}/{FENCE_NAME}",
         "etcd_log_files": "\n".join(
             launcher.log_files if has_other_log else dict.fromkeys((*launcher.log_files, START_OUTPUT))

@@ -39,10 +39,7 @@ class PlaceFence(Change):
         return f"[ -f {quote(self.path)} ]"
 
     def act(self) -> str:
-        return f"""{_FUNCTIONS}fence={quote(self.path)}
-rm -f "$stopped_note"
-(set -o noclobber; echo {quote(_NOTICE)} > "$fence")  # On a full disk, an empty file is enough.
-[ -f "$fence" ] && sync "$fence" "${{fence%/*}}\""""
+        return f"{_FUNCTIONS}place_fence {quote(_NOTICE)}"
 
     def after(self, facts: HostFacts) -> HostFacts:
         return with_own_file(facts, self.path, present=True)
@@ -105,7 +102,7 @@ class StartLauncher(Start):
 end=$((SECONDS + {seconds}))
 is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
 {self.exit_if_stalled()}until holds; do
-  if keeps_failing || is_late; then show_failure; explain_start {arguments}; return 1; fi
+  if runs_on_other_data || keeps_failing || is_late; then show_failure; explain_start {arguments}; return 1; fi
   sleep 0.1
 done"""
 

@@ -13,7 +13,8 @@ detach() {
             descriptor=${descriptor##*/}
             ((descriptor < 3)) || exec {descriptor}>&-
         done
-        cd / && exec env -i PATH="$PATH" HOME=/root setsid "${@:2}" bash --norc
+        cd "${etcd_directory:-/}" || cd / || exit
+        exec env -i PATH="$PATH" HOME=/root setsid "${@:2}" bash --norc
     ) &
 }
 
@@ -74,7 +75,8 @@ stop_member() {
     rm -f "$output"
     if ((${#parents[@]})); then
         echo "etcd is still running (${!parents[*]}) $3 s after this stop command: $1" >&2
-        echo "Its data is unchanged. Set a stop_command in the inventory that stops it, and rerun." >&2
+        echo "Its data is unchanged, but the fence would block its next start." >&2
+        echo "Set a stop_command in the inventory that stops it and rerun, or abort the recovery." >&2
         return 1
     fi
     : > "$stopped_note"
@@ -95,8 +97,31 @@ is_stopped() {
     [ -e "$stopped_note" ] && ! etcd_lives
 }
 
+# If the data is on a disk of its own, run the shell code $1 in the directory that its mount hides. The code gets the
+# fence's path from there. A launcher would start etcd in that directory after a boot without the disk.
+beneath_mount() {
+    local fence mount_point
+    fence=$(readlink -m "$etcd_fence")
+    mount_point=$(findmnt -n -o TARGET -T "${fence%/*}" | tail -n 1)
+    [[ $mount_point == /?* ]] || return 0
+    # shellcheck disable=SC2016
+    unshare --mount -- bash -c 'mount -n --make-rprivate / && mount -n --bind "${2%/*}/" /mnt && cd "/mnt/${2##*/}" && eval "$3"' \
+        - "${fence#"$mount_point"/}" "$mount_point" "$1"
+}
+
+# shellcheck disable=SC2016
+place_fence() {  # $1: the file's text. On a full disk, an empty file is enough.
+    rm -f "$stopped_note"
+    beneath_mount 'mkdir -p "$(dirname "$1")" && dd if=/dev/null of="$1" conv=notrunc,fsync status=none'  # It may be read-only.
+    (set -o noclobber && echo "$1" > "$etcd_fence")
+    [ -f "$etcd_fence" ] && sync "$etcd_fence" "$etcd_data_dir"
+}
+
+# shellcheck disable=SC2016
 remove_fence() {
-    [ ! -f "$etcd_fence" ] || { rm -f "$etcd_fence" && sync "$etcd_data_dir"; }
+    [ -f "$etcd_fence" ] || return 0
+    beneath_mount 'rm "$1" && rmdir -p "$(dirname "$1")"' 2> /dev/null
+    rm -f "$etcd_fence" && sync "$etcd_data_dir"
 }
 
 # Remove the fence, and run the start command $1 unless etcd is running. $2 is the stop command, and file $3 gets the output.
@@ -118,9 +143,24 @@ launch_member() {
     detach "$1" "${scope[@]}" >> "$3" 2>&1
 }
 
+runs_on_other_data() {  # succeeds if an etcd has opened another database than the member's
+    local process
+    for process in /proc/[0-9]*; do
+        is_own_etcd "$process" || continue
+        other_database=$(find "$process/fd" -lname '*/member/snap/db' -printf %l -quit 2> /dev/null)
+        [[ -n $other_database && ! $process/root$other_database -ef $etcd_data_dir/member/snap/db ]] || continue
+        [ ! -e "$process/root$other_database" ] || runs_on_own_data || return 0
+    done
+    return 1
+}
+
 explain_start() {  # takes the arguments of `launch_member`
     ! runs_on_own_data || return 0
     echo "No etcd is running on $etcd_data_dir after this start command: $1"
+    if runs_on_other_data; then  # It could serve an empty cluster.
+        echo "It has started etcd on $other_database instead. Running the stop command."
+        stop_member "$2" 10 20
+    fi
     tail -c +$((output_size + 1)) "$3" | tail -n 3 | cut -c 1-300
     echo "If that command is wrong, set start_command in the inventory, and rerun."
 } >&2

@@ -119,7 +119,13 @@ class DataOnly(Runtime):
         launcher = _launcher(facts)
         if launcher.kind == "container":  # Unlike a stop, this keeps a container that has --rm.
             return f"{launcher.engine} restart {shlex.quote(facts.unit.runtime.container)}"
-        return f"{launcher.stop}; {launcher.start}"
+        # The old process needs time to release its ports, and the new one must outlast the terminal.
+        waits = [f"timeout 60 tail --pid={process.pid} -f /dev/null" for process in facts.processes]
+        start = launcher.start
+        if launcher.kind == "commands":
+            directory = shlex.quote(facts.variables.get("etcd_directory", "/"))
+            start = f"(cd {directory} && setsid bash -c {shlex.quote(start)} < /dev/null >> {START_OUTPUT} 2>&1 &)"
+        return f"{launcher.stop}; {' && '.join([*waits, start])}"
 
     def apply_command(self, facts: HostFacts) -> str:
         if _launcher(facts).kind == "unit":
