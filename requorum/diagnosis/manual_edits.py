@@ -97,8 +97,7 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
 def _stop_command(facts: HostFacts, launcher: Launcher) -> str:
     """Return the command that stops etcd, and makes the launcher read its definition again."""
     if launcher.kind != "supervisord":
-        may_be_in_unit = launcher.unit and launcher.kind != "container"
-        return _chain("systemctl daemon-reload" if may_be_in_unit else "", launcher.stop)
+        return _chain("systemctl daemon-reload" if launcher.unit else "", launcher.stop)
     control, _, program = launcher.stop.rpartition(" stop ")
     group = program.strip("'").partition(":")[0]
     reload = _chain(f"{control} update {quote(group)}", launcher.stop)
