@@ -139,7 +139,8 @@ def boot_state_note(facts: HostFacts) -> str:
     A unit that is `static`, `linked` or `enabled-runtime` may be started by another unit, a timer or a cluster manager.
     """
     state, unit = facts.unit.file_state, facts.unit.runtime.short
-    if not unit or state in _CLEAR_BOOT_STATES or facts.advisor.is_enabled_by_generator(facts):
+    was_not_asked = not state and not facts.advisor.edits_settings
+    if was_not_asked or state in _CLEAR_BOOT_STATES or facts.advisor.is_enabled_by_generator(facts):
         return facts.advisor.boot_note(facts)
     return (
         f"Requorum cannot verify that etcd starts at boot: `systemctl is-enabled {unit}` reports {state or 'nothing'}. "

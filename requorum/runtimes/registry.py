@@ -23,7 +23,7 @@ RUNTIMES = {
 
 
 def runtime_for(detected: RuntimeFacts) -> Runtime:
-    kind = detected.profile.name if detected.kind == "static-pod" else detected.kind
+    kind: str = detected.profile.name if detected.kind == "static-pod" else detected.kind
     if kind == "data-only" and detected.image:
         kind = "data-only-container"
     runtime: Runtime = resolve_name(RUNTIMES[kind])()
