@@ -77,8 +77,14 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
     new = quote(f"{name}-new")
     old = quote(f"{name}-old-{facts.machine.time:%Y%m%d-%H%M%S}")
     swap = [f"{engine} inspect -f '{{{{.Name}}}}' {new}", launcher.stop]
+    note = ""
     if launcher.restart_policy not in ("", "no"):  # Otherwise the engine may start both after a reboot.
         swap.insert(1, f"{engine} update --restart=no {current}")
+        if engine == "podman":
+            note = (
+                "`podman update --restart` needs Podman 5.1. With an older one, leave that part out, and afterwards run "
+                f"`podman rm {old}`, so that a reboot cannot start both."
+            )
     if not launcher.is_lost_on_stop:
         swap.append(f"{engine} rename {current} {old}")
     swap.append(f"{engine} rename {new} {current}")
@@ -90,6 +96,7 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
         "and leave out -d, --rm, the old name and the volumes. Keep the same image.",
         "Then put it in the place of the old container:",
         command(_chain(*swap)),
+        note,
         _ONE_AT_A_TIME if facts.api.is_healthy else "Do not start it.",
     )
 

@@ -335,9 +335,10 @@ def put_back(facts: HostFacts, source: Process | str, run: str) -> list[Change]:
     last = next((copy.data.last for copy in facts.nearby_data if copy.folder == source), None)
     aside = f"{COPY_PREFIX}{last[1]}-{run}" if last else f"{BACKUP_PREFIX}replaced-{run}"
     target = facts.name, conf.data_dir, conf.wal_dir, f"{conf.data_dir}/{aside}"
+    save = runtime_of(facts).save_settings(facts)
     if isinstance(source, Process):
-        return [PutBackOpenFiles(*target, source.pid, source.started)]
-    return [*stop(facts), PutBackCopy(*target, source.removesuffix("/wal"))]
+        return [*save, PutBackOpenFiles(*target, source.pid, source.started)]
+    return [*save, *stop(facts), PutBackCopy(*target, source.removesuffix("/wal"))]
 
 
 def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Change]:

@@ -18,7 +18,7 @@ from requorum.audit.journal.records import Planned, PlannedStep, StepBegan, Step
 from requorum.changes.base import Change
 from requorum.diagnosis.assessment.selection import select_history
 from requorum.diagnosis.hazards.blockers import find_blockers
-from requorum.diagnosis.hazards.deleted_data import processes_to_save
+from requorum.diagnosis.hazards.deleted_data import check_can_be_ended, processes_to_save
 from requorum.diagnosis.hazards.misplaced_data import chosen_copy, undecided_hosts
 from requorum.diagnosis.keep_stopped import UNFENCED, is_fenceable
 from requorum.diagnosis.preflight.runtime import runtime_conflicts
@@ -83,6 +83,10 @@ def find_sources(run: Run) -> dict[str, Process | str]:
         sources = {name: source for name, source in sources.items() if not run.reached[name].api.is_healthy}
     if (path := chosen_copy(inventory, run.survey)) and not undecided_hosts(inventory, run.survey):
         sources.setdefault(inventory.decisions.survivor, path)
+    if refused := {name for name in sources if check_can_be_ended(run.reached[name])}:
+        # The run will be refused, so it could not bring back a member that serves.
+        spared = refused | {facts.name for facts in reached if facts.api.is_healthy}
+        sources = {name: source for name, source in sources.items() if name not in spared}
     is_blocked = sources and (runtime_conflicts(reached, inventory.etcd.runtime) or find_blockers(reached, inventory))
     return {} if is_blocked else sources
 

@@ -19,6 +19,7 @@ from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.earlier_runs import read_earlier_flags
 from requorum.engine.run import Run
+from requorum.etcd.config.observed import RECORD
 from requorum.facts.machine.nearby_data import NearbyData
 from requorum.inventory.decisions import DecisionError, with_decisions
 from requorum.operations.etcd import put_back
@@ -41,6 +42,8 @@ from tests.unit.builders import (
 )
 from tests.unit.diagnosis.hazards.test_deleted_data import DELETED, gone, with_open_files
 from tests.unit.diagnosis.messages import with_starts
+from tests.unit.diagnosis.test_manual_edits import DOCKER
+from tests.unit.runtimes.test_data_only import in_container
 
 FENCE = Decisions(fence=True)
 
@@ -115,3 +118,26 @@ def test_a_finished_command_that_names_a_removed_member_can_be_repeated(tmp_path
     )
     with pytest.raises(DecisionError):
         recall_decisions(with_decisions(inventory(), Decisions(lost=("typo",))), hosts, [], once_lost=used.lost)
+
+
+MISPLACED = replace(emptied(0), nearby_data=(NearbyData("/old", data(0)),))
+
+
+@pytest.mark.parametrize(
+    ("facts", "other", "decisions"),
+    [
+        (gone(0), stopped, UNDECIDED),
+        (with_open_files(healthy(0)), healthy, UNDECIDED),
+        (MISPLACED, stopped, Decisions(survivor=name(0))),
+    ],
+    ids=["deleted", "serving", "misplaced"],
+)
+def test_putting_data_back_saves_the_settings_and_spares_a_container_with_rm(facts, other, decisions):
+    lasting = in_container(facts)
+    source = find_sources(diagnosed([lasting, other(1), other(2)], decisions))[name(0)]
+    assert put_back(lasting, source, "r1")[0].path == RECORD
+
+    run = diagnosed([in_container(facts, replace(DOCKER, is_lost_on_stop=True)), other(1), other(2)], decisions)
+    assert not find_sources(run)
+    assert "container-removed-on-stop" in [problem.code for problem in run.diagnosis.problems]
+    assert all("Do not stop" in problem.remedy for problem in run.diagnosis.problems)

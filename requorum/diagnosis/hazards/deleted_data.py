@@ -77,13 +77,24 @@ def processes_to_save(reached: Sequence[HostFacts], *, accepts_loss: bool = Fals
     }
 
 
+def check_can_be_ended(facts: HostFacts) -> list[Problem]:
+    """Check that the member's container outlasts its process. Putting data back ends that process."""
+    return [
+        problem for problem in facts.advisor.restart_obstacles(facts) if problem.code == "container-removed-on-stop"
+    ]
+
+
 def find_deleted_data(survey: Survey) -> list[Problem]:
-    """Return the members that do not respond and whose data exists only in open files.
+    """Return the members that do not respond and whose data exists only in open files, and what prevents a rescue.
 
     This also applies when other members have quorum: emptied hosts may have bootstrapped that cluster without the data.
     """
-    down = [facts for facts in reached_hosts(survey) if not facts.api.is_healthy]
-    return _deleted(down, "This may be the newest data of the cluster.") or _unread_wals(down)
+    reached = reached_hosts(survey)
+    down = [facts for facts in reached if not facts.api.is_healthy]
+    problems = _deleted(down, "This may be the newest data of the cluster.") or _unread_wals(down)
+    for facts in filter(process_with_detached_files, reached):
+        problems += check_can_be_ended(facts)
+    return problems
 
 
 def check_data_directory(facts: HostFacts) -> list[Problem]:
@@ -141,6 +152,10 @@ def _is_mount_at_fault(facts: HostFacts, process: Process) -> bool:
 
 def _remedy(facts: HostFacts, process: Process) -> str:
     if not _is_mount_at_fault(facts, process):
+        if check_can_be_ended(facts):
+            return (
+                "Give its `start_command` and `stop_command` at once, so that a recovery can put the open files back."
+            )
         return lines("Run a recovery at once. It puts the open files back:", command(invocation.command("recovery")))
     directories = filter(None, (facts.conf.data_dir, facts.conf.own_wal_dir))
     return facts.machine.data_hidden or lines(

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from requorum import invocation
 from requorum.decisions import Decisions
+from requorum.diagnosis.hazards.deleted_data import check_can_be_ended
 from requorum.diagnosis.verdict.unreachable import (
     Survey,
     addresses_of_host,
@@ -92,6 +93,9 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
     """Return why there is no verdict while the chosen copy is not in place."""
     if not (path := chosen_copy(inventory, survey)):
         return []
+    facts = survey[inventory.decisions.survivor]
+    if isinstance(facts, HostFacts) and (problems := check_can_be_ended(facts)):
+        return problems
     summary = f"{invocation.name('recovery')} first puts {path} back. The rest can be planned only after that."
     return undecided_hosts(inventory, survey) or [Problem("data-not-in-place", inventory.decisions.survivor, summary)]
 

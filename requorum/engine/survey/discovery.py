@@ -22,6 +22,7 @@ from requorum.facts.deployment.resolve import (
     Deployment,
     OpaqueUnitError,
     find_neighbours,
+    has_member_in_usual_file,
     interpret,
     member_launches,
     passes_usual_file,
@@ -122,7 +123,16 @@ def _discover_launcher(
     _refuse(foreign.check_wrapper(name, launcher.name, recognized.text))
     if container:
         _refuse(_check_entry(name, remote, container))
-    source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
+    try:
+        source = observe(name, remote, found, launcher, container, recognized.commands, clues.given.settings, observed)
+    except DiscoveryError as error:
+        must_observe = clues.given.start_command or clues.given.settings or clues.opaque_unit or recorded or container
+        is_unknown = error.problem.code == "settings-unknown"
+        if is_unknown and not must_observe and has_member_in_usual_file(found, launcher.unit):
+            return (
+                None  # That file is enough for checks and backups. The diagnosis reports what is wrong with the unit.
+            )
+        raise
     conf = source.parse({})
     if not container:
         _refuse(_check_launch(name, remote, found, source.launch))

@@ -31,7 +31,8 @@ from requorum.inventory.model import Launching
 from requorum.problems import Problem
 
 _ENGINE = re.compile(r"\b(docker|podman)\b")
-_CREATES = re.compile(r"(?i)\b(docker|podman)\b.*\s(run|create|up|play)\b")
+_OTHER_SUBCOMMAND = r"\s(?:network|volume|secret|pod|start|exec)\s"
+_CREATES = re.compile(rf"(?i)\b(docker|podman)\b(?:(?!{_OTHER_SUBCOMMAND})[^;&|\n])*\s(run|create|up|play)\b")
 _ATTACHES = re.compile(r"\b(docker|podman) +(?:container +)?start(?: +-\S+)* +([\w.-]+)(?: +-\S+)*[\"' ]*$")
 _SYSTEMCTL = re.compile(
     r"\bsystemctl(?: +-\S+)* +(?:re)?start(?: +-\S+)* +(\w[\w:.@-]*)|\bservice +(\w[\w.@-]*) +start"

@@ -33,6 +33,7 @@ from requorum.facts.deployment.observation import (
 )
 from requorum.facts.deployment.observation_commands import Started as Started
 from requorum.facts.deployment.observation_commands import find_redirections, find_unit
+from requorum.facts.deployment.start_command import check_start_command
 from requorum.facts.machine.process import FORCE_FLAG
 from requorum.facts.state.database import read_database
 from requorum.problems import Problem
@@ -77,7 +78,7 @@ def observe(
         remedy = "Do not stop etcd, because it would not start again. Restore the file, then rerun this command."
         raise DiscoveryError(Problem("config-missing", name, summary, remedy))
     saved = sources.read_record(record)
-    ranked = _rank_present(sources, inventory, process, definition, saved)
+    ranked = _rank_present(sources, inventory, process, definition)
 
     passed = Observation() if definition.is_direct else sources.read_container()
     logged = Logged()
@@ -88,7 +89,10 @@ def observe(
         logged = sources.read_log([*_list_log_outputs(sources, so_far), *paths, START_OUTPUT], so_far.get(DIRECTORY))
     if not inventory.shows("data-dir"):
         _require_log_explained(name, sources, definition, logged)
-    if (logged.observation.is_forced or saved.is_forced) and _was_edited(sources, definition, logged):
+    # Without a data directory in its definition, etcd probably inherits all of its settings.
+    if "data-dir" in definition.observation.settings:
+        ranked += [*_rank_inherited(sources, definition, logged, saved), definition.observation]
+    if (logged.observation.is_forced or saved.is_forced) and _was_edited(sources, definition.files, logged):
         ranked.append(Observation().adding({FORCE_FLAG: ""}))  # A file that still has the flag ranks higher.
     if container or logged.time >= sources.answer("modified", RECORD):
         ranked += [logged.observation, passed, saved]
@@ -98,6 +102,7 @@ def observe(
         ranked.append(definition.observation)
 
     known = _complete(name, sources, ranked, peers, has_definition=bool(definition.files or container))
+    _require_same_start(name, sources, process if pid else known)
     sources.launcher = _complete_launcher(sources, known, pid, logged, record)
     if not (pid or container or sources.launcher.log_files):
         text = "\n".join((launcher.start, *(sources.read.texts[path] for path in definition.files)))
@@ -147,8 +152,16 @@ def _choose_process(host: str, processes: Mapping[int, Observation], expected: O
     return min(matching, default=0)
 
 
+def _require_same_start(host: str, sources: Sources, member: Observation) -> None:
+    """Raise DiscoveryError if the inventory's start command would give etcd other data, TLS settings or another user."""
+    if start := sources.read_start_command(member.get(DIRECTORY)):
+        text = "\n".join([sources.launcher.start, *(sources.read.texts.get(path, "") for path in start.files)])
+        if problem := check_start_command(host, member, start.observation, text):
+            raise DiscoveryError(problem)
+
+
 def _rank_present(
-    sources: Sources, inventory: Observation, process: Observation, definition: Definition, saved: Observation
+    sources: Sources, inventory: Observation, process: Observation, definition: Definition
 ) -> list[Observation]:
     """Return the sources that cannot be out of date. Not even the inventory hides a forced start in one of them."""
     defined = definition.observation
@@ -159,16 +172,24 @@ def _rank_present(
             if others.is_mentioned(FORCE_FLAG, text):
                 ranked.append(Observation(path).adding({FORCE_FLAG: "true"}))
     ranked += [defined.select(*_OF_THE_NEXT_START), process, replace(defined, is_whole=False)]
-    if (
-        "data-dir" in defined.settings
-    ):  # Otherwise, etcd probably inherits its settings from the launcher's own variables.
-        inherited = []
-        for name, setting in saved.settings.items():
-            if setting.path == LAST_START and setting.spelling.startswith("ETCD_") and name != FORCE_FLAG:
-                inherited.append(name)
-        if not sources.container and not defined.get("config-file"):
-            ranked.append(saved.select(*inherited))
-        ranked.append(defined)
+    return ranked
+
+
+def _rank_inherited(sources: Sources, definition: Definition, logged: Logged, saved: Observation) -> list[Observation]:
+    """Return the variables of etcd's last start. A launcher may pass them, although its definition does not show them."""
+    if sources.container or definition.observation.get("config-file"):
+        return []
+    starts = [saved]
+    if logged.time and logged.time >= sources.answer("modified", RECORD):
+        starts.insert(0, logged.variables)
+    files = (*definition.files, *sources.launcher.files)
+    is_forced = starts[0].is_forced and not _was_edited(sources, files, logged)
+    ranked = []
+    for start in starts:
+        for name, setting in start.settings.items():
+            is_variable = setting.path == LAST_START and setting.spelling.startswith("ETCD_")
+            if is_variable and (is_forced or name != FORCE_FLAG):
+                ranked.append(start.select(name))
     return ranked
 
 
@@ -182,17 +203,17 @@ def _require_log_explained(host: str, sources: Sources, definition: Definition, 
         and defined
         and used not in ("", defined)
         and is_latest
-        and not _was_edited(sources, definition, logged)
+        and not _was_edited(sources, definition.files, logged)
     ):
         reason = f"Its log shows {used}, but {definition.observation.settings['data-dir'].path} has {defined}."
         raise DiscoveryError(_ask_for(host, {"data-dir": None}, reason))
 
 
-def _was_edited(sources: Sources, definition: Definition, logged: Logged) -> bool:
-    """Return whether a script that starts etcd is newer than both the log and the record."""
-    sources.ask(("show_modified", path) for path in definition.files)
+def _was_edited(sources: Sources, files: Sequence[str], logged: Logged) -> bool:
+    """Return whether one of the files is newer than both the log and the record."""
+    sources.ask(("show_modified", path) for path in files)
     latest = max(logged.time, sources.answer("modified", RECORD))
-    return any(sources.answer("modified", path) > latest for path in definition.files)
+    return any(sources.answer("modified", path) > latest for path in files)
 
 
 def _complete(

@@ -57,6 +57,8 @@ class Logged:
     observation: Observation = field(default_factory=Observation)
     time: str = ""
     file: str = ""
+    variables: Observation = field(default_factory=Observation)
+    """The settings that etcd has taken from its environment."""
 
 
 @dataclass
@@ -179,6 +181,12 @@ class Sources:
         scripts = [calls.call_blindly(path, text) for path, text in self.read.texts.items() if text.startswith("#!")]
         return replace(self._follow(scripts) or Definition(), is_direct=False)
 
+    def read_start_command(self, directory: str) -> Definition | None:
+        """Return what the inventory's start command would start; None unless it leads directly to etcd on the host."""
+        if self.launcher.kind != "commands" or self.launch.image:
+            return None
+        return self._follow([UserCommand(build_command(["sh", "-c", self.launcher.start], {}, directory), "root")])
+
     def _read_unit(self) -> list[UserCommand]:
         if paths := self.answer("unit").split():
             with suppress(ConfigError):
@@ -264,7 +272,11 @@ class Sources:
         kind, name = max(times, key=lambda log: times[log])
         start = start_log.parse_last_start(self.answer("log", kind, name))
         observation = replace(self._read_logged(start, directory), origin="etcd's log")
-        return Logged(observation, " ".join(times[kind, name][0]), name if kind == "file" else "")
+        variables = self.read_command(
+            build_command(["etcd"], {} if start.config_file else start.variables, ""), LAST_START
+        )
+        variables = replace(variables, origin=observation.origin)
+        return Logged(observation, " ".join(times[kind, name][0]), name if kind == "file" else "", variables)
 
     def _read_logged(self, start: start_log.LoggedStart, directory: str) -> Observation:
         words = start.arguments or [UNKNOWN, UNKNOWN]

@@ -25,6 +25,7 @@ CLIENT_PORT = 2379
 PEER_PORT = 2380
 CREDENTIALS = "/run/credentials"
 """Where systemd puts read-only copies of a unit's credentials. They exist only while the unit runs."""
+FORCE_FLAG = "force-new-cluster"
 URL_SETTINGS = ("listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls", "advertise-client-urls")
 """etcd reads these at every start. It ignores `initial-cluster` once it has data."""
 

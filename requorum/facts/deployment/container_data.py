@@ -69,6 +69,8 @@ def data_in_plain_container(host: str, container: Container, path: str) -> Probl
         )
         return Problem("data-in-container", host, summary, remedy)
     pause = f"{engine} pause {name} && " if container.status == "running" else ""
+    if pause:
+        remedy += "A paused member does not vote. If the quorum needs it, the cluster is down until it runs again. "
     remedy += (
         "On one host at a time, copy the data to a new DIRECTORY while etcd is paused or stopped:\n"
         f"  mkdir -m 700 DIRECTORY && {pause}{engine} cp {name}:{quote(path)}/. - | tar -x --numeric-owner -C DIRECTORY\n"

@@ -304,6 +304,11 @@ class Discovered:
     rootless: tuple[str, ...] = ()
     """The files with which other users than root run etcd in Podman."""
 
+    @property
+    def is_run_by_platform(self) -> bool:
+        """Whether the kubelet or OpenShift's container unit runs etcd."""
+        return self.kind != "service"
+
     def runs_in(self, unit: str) -> bool:
         return any(unit in group.split("/") for group in self.processes.values())
 

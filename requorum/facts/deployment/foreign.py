@@ -178,7 +178,7 @@ def check_commands_apply(host: str, found: Discovered) -> Problem | None:
     running = [f"process {pid}" for pid, group in found.processes.items() if re.search(r"/user@[1-9].*libpod", group)]
     if running or (found.rootless and not found.processes):
         return rootless(host, ", ".join((*found.rootless, *running)))
-    if found.kind != "service":
+    if found.is_run_by_platform:
         summary = f"{found.unit} runs etcd here, so the start and stop commands do not apply."
     elif found.has_compose_fence or any(unit.is_fenced for unit in found.candidates):
         summary = "A recovery has fenced etcd's definition here, and the start command would not remove that fence."

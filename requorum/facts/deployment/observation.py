@@ -10,11 +10,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum.etcd.config import traced
-from requorum.etcd.config.model import URL_SETTINGS, Setting, printable
+from requorum.etcd.config.model import FORCE_FLAG, URL_SETTINGS, Setting, printable
 from requorum.etcd.config.resolve import Start
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.facts.deployment.preamble import TRUE
-from requorum.facts.machine.process import FORCE_FLAG
 
 PROGRAM = "program"
 USER = "user"
@@ -23,7 +22,7 @@ OF_THE_PROCESS = (PROGRAM, USER, DIRECTORY)
 """These are observed like settings, and the inventory can give them, although etcd has no such flags."""
 LAST_START = "etcd's last start"
 """The place of a setting from the process or the log. Which of the two shows it changes while etcd keeps crashing."""
-_TLS_FILES = ("cert-file", "key-file", "trusted-ca-file")
+TLS_FILES = ("cert-file", "key-file", "trusted-ca-file")
 
 
 @dataclass(frozen=True)
@@ -113,9 +112,9 @@ def list_unknown(known: Observation, *, is_container: bool) -> list[str]:
     """Return the settings that a run needs and that nothing shows."""
     paths = ["data-dir", "wal-dir"]
     if "https:" in known.get("listen-client-urls") + known.get("advertise-client-urls"):
-        paths += _TLS_FILES
+        paths += TLS_FILES
     if "https:" in known.get("listen-peer-urls") + known.get("initial-advertise-peer-urls"):
-        paths += [f"peer-{name}" for name in _TLS_FILES]
+        paths += [f"peer-{name}" for name in TLS_FILES]
     needed = ["name", *paths, *URL_SETTINGS, FORCE_FLAG]
     if known.shows("data-dir"):  # Until then, the data cannot show its owner.
         needed.append(USER)

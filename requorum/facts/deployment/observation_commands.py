@@ -73,6 +73,12 @@ def find_redirections(script: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(re.findall(pattern, script.replace("\\\n", " "), re.MULTILINE)))
 
 
+def may_switch_user(text: str) -> bool:
+    """Return whether a command or a script has any sign of a change of user, even one that cannot be followed."""
+    signs = {*_USER_OPTIONS, *_USER_COMES_FIRST, "doas", "--user", "--userspec", "--uid"}
+    return not signs.isdisjoint(re.findall(r"[\w.-]+", re.sub(r"(?m)^\s*#.*", "", text)))
+
+
 def call_blindly(path: str, text: str) -> UserCommand:
     """Return a call of a script whose caller cannot be followed, and may pass any arguments and variables."""
     environment = dict.fromkeys(set(re.findall(r"\$\{?([A-Za-z_]\w*)", text)) - {"HOSTNAME"}, UNKNOWN)

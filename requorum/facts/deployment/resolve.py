@@ -177,8 +177,20 @@ def passes_usual_file(found: Discovered, named: str) -> bool:
         if unit.name == SERVICE and named in ("", SERVICE) and env_file.PATH not in found.files.missing:
             text = "\n".join(found.files.texts.get(path, "") for path in unit.files)
             is_loaded = re.search(rf"(?m)^EnvironmentFile *= *-?{env_file.PATH}\b", text)
-            return bool(is_loaded) and not _HIDES_ENVIRONMENT.search(text) and is_opaque(unit, found)
+            is_passed = bool(is_loaded) and not _HIDES_ENVIRONMENT.search(text)
+            return (is_passed or unit.is_fenced) and is_opaque(unit, found)  # A fenced unit must keep its runtime.
     return False
+
+
+def has_member_in_usual_file(found: Discovered, unit: str) -> bool:
+    """Return whether the usual file appears to describe the member of a unit that cannot be followed."""
+    if unit != SERVICE or env_file.PATH not in found.files.texts:
+        return False
+    try:
+        conf = env_file.EnvFile(dialect=Dialect.SYSTEMD).parse(found.files.texts)
+    except ConfigError:
+        return False
+    return bool(conf.data_dir and (conf.get("initial-advertise-peer-urls") or found.processes))
 
 
 def _source(unit: Candidate, found: Discovered) -> UnitSource:

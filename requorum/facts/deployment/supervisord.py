@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import configparser
-import glob
 import posixpath
 import re
 import shlex
@@ -184,6 +183,7 @@ def _logs(section: _Section, stem: str) -> Iterator[str]:
     for stream in ("stdout",) if is_redirected else ("stdout", "stderr"):
         path = section.get(f"{stream}_logfile", "auto")
         if path.lower() == "auto":
-            yield f"{glob.escape(stem)}-{stream}---*.log"
+            literal = re.sub(r"[*?[]", r"[\g<0>]", stem)
+            yield f"{literal}-{stream}---*.log"
         elif path.startswith("/") and not path.startswith(("/dev/", "/proc/")):
             yield path

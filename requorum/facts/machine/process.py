@@ -6,6 +6,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from requorum.etcd.config.model import FORCE_FLAG as FORCE_FLAG
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.facts.deployment.preamble import TRUE as TRUE
 from requorum.facts.deployment.runtime import FIRST_ARGUMENT, PROXIES, is_workload
@@ -91,7 +92,6 @@ done
 """
 )
 _INFO_FLAGS = frozenset({"--version", "-version", "--help", "-help", "-h"})
-FORCE_FLAG = "force-new-cluster"
 _FORCE_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
 
 

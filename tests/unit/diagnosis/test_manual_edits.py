@@ -156,3 +156,10 @@ def test_a_start_command_that_has_the_flag_is_not_offered() -> None:
 def test_a_unit_needs_a_new_container_only_if_it_attaches_to_one(reuses: bool) -> None:
     launcher = replace(DOCKER, kind="unit", unit="etcd.service", reuses_container=reuses)
     assert ("docker create" in describe_edit(observed(healthy(0), launcher), UNFORCE)) is reuses
+
+
+def test_an_older_podman_gets_an_alternative_to_update() -> None:
+    advice = describe_edit(observed(stopped(0), replace(DOCKER, engine="podman")), UNFORCE)
+    assert "needs Podman 5.1" in advice
+    assert "podman rm etcd-old-" in advice
+    assert "Podman" not in describe_edit(observed(stopped(0)), UNFORCE)

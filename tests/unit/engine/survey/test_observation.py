@@ -7,11 +7,13 @@ import os
 
 import pytest
 
+from requorum.engine.survey.observation_sources import Sources
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import Port
 from requorum.etcd.config.observed import parse_record
 from requorum.facts.containers.docker import Container
 from requorum.facts.deployment.discovery_errors import DiscoveryError
+from requorum.facts.deployment.observation_commands import build_command
 from requorum.remote.recording import recorded_output
 from tests.unit.engine.survey.observing import FakeRemote, as_flags, look
 
@@ -154,3 +156,65 @@ def test_a_damaged_or_newer_record_shows_nothing(etcd):
     assert look(record=record).record() == record
     for text in (record[:50], "[]", json.dumps(json.loads(record) | {"version": 2})):
         assert "data-dir" in refusal(record=text).summary
+
+
+@pytest.fixture
+def fake_process(monkeypatch):
+    def start(line, variables, user="root"):
+        def read(sources):
+            process = sources.read_command(build_command(line.split(), variables, "/home/kv"), "the process")
+            return {7: process.adding({"program": line.split()[0], "user": user})}
+
+        monkeypatch.setattr(Sources, "read_processes", read)
+
+    return start
+
+
+def advised_fix(line, **options):
+    with pytest.raises(DiscoveryError) as error:
+        look(line, **options)
+    assert error.value.problem.code == "settings-overridden"
+    return error.value.problem.remedy.split("`")[1]
+
+
+@pytest.mark.parametrize(
+    "variable",
+    ["ETCD_DATA_DIR=/srv/x", "ETCD_WAL_DIR=/wal", "ETCD_PEER_CERT_FILE=/a.crt", "ETCD_CLIENT_CERT_AUTH=true"],
+)
+def test_a_start_command_must_have_the_variables_that_etcd_inherited(etcd, fake_process, variable):
+    line = f"{etcd} {flags(data='').replace('--data-dir', '')}"
+    fake_process(line, dict([variable.split("=")]))
+    assert advised_fix(f"nohup {line} &") == variable
+    for start in (f"{variable} nohup {line} &", f"chpst -e ./env {line}", f"{line} $(options)", "opaque"):
+        assert look(start).directory == "/home/kv"
+
+
+def test_a_start_command_must_switch_to_etcds_user_and_keep_its_directory(etcd, fake_process):
+    line = f"{etcd} {flags(data='data')}"
+    fake_process(line, {}, "kv")
+    assert advised_fix(line) == "runuser -u kv --"
+    for switch in ("runuser -u kv --", "nice sudo -iu kv"):
+        assert look(f"{switch} {line}").parse({}).data_dir == "/home/kv/data"
+    fake_process(f"{etcd} --name m1", {})
+    assert advised_fix(f"cd /srv && {etcd} --name m1") == "--data-dir=/home/kv/m1.etcd"
+
+
+@pytest.mark.parametrize(("launcher", "wrapper"), [("", "chpst -e ./env"), ("pm2 start", "")])
+def test_logged_variables_count_where_the_definition_sets_nothing(etcd, script, tmp_path, launcher, wrapper):
+    log = tmp_path / "etcd.log"
+    variables = {"ETCD_FORCE_NEW_CLUSTER": "true", "ETCD_WAL_DIR": "/wal", "ETCD_NAME": "old"}
+    used = "recognized and used environment variable"
+    entries = [{"msg": used, "variable-name": name, "variable-value": value} for name, value in variables.items()]
+    entries.append({"msg": "Running: ", "args": [str(etcd)]})
+    head = {"level": "info", "ts": "2020-01-01T00:00:00.000Z"}
+    log.write_text("".join(json.dumps(head | entry, separators=(",", ":")) + "\n" for entry in entries))
+    path = script(f"exec {wrapper} {etcd} {flags()}")
+
+    def values():
+        conf = look(f"{launcher} {path}", log=log, given={"user": "root"}).parse({})
+        return [conf.get(name) for name in ("force-new-cluster", "wal-dir", "name")]
+
+    assert values() == ["", "/wal", "m1"]
+    os.utime(path, (0, 0))
+    assert values() == ["true", "/wal", "m1"]
+    assert advised_fix(f"{etcd} {flags()}", log=log) == "ETCD_WAL_DIR=/wal"

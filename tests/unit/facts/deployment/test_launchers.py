@@ -13,6 +13,8 @@ from requorum.engine.survey.describe import describe_commands
 from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.model import URL_SETTINGS
 from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
+from requorum.facts.containers.docker import Container
+from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery_errors import DiscoveryError
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError
@@ -103,7 +105,13 @@ def test_unit_is_used_if_it_attaches_to_that_container_alone(host: FakeSystemdHo
 
 @pytest.mark.parametrize(
     ("start", "is_lost"),
-    [("", True), ("docker start kv", True), ("docker run --rm --name kv -v kv:/data a/etcd:3", False)],
+    [
+        ("", True),
+        ("docker start kv", True),
+        ("docker network create n; docker volume create kv; docker start kv", True),
+        ("docker network create n; docker run --rm --network n --name kv -v kv:/data a/etcd:3", False),
+        ("docker run --rm --name kv -v kv:/data a/etcd:3", False),
+    ],
 )
 def test_container_with_rm_is_lost_unless_it_is_created_again(host: FakeSystemdHost, start: str, is_lost: bool) -> None:
     add_container(host, has_rm=True)
@@ -221,3 +229,21 @@ def test_container_that_was_set_aside_for_an_edit_is_ignored(host: FakeSystemdHo
     launcher = launcher_on(host)
     assert launcher.start == "docker start kv"
     assert launcher.reuses_container
+
+
+@pytest.mark.parametrize(
+    "lines", [["ExecStart=/opt/kv/launch"], [f"EnvironmentFile={CONF}", "ExecStart=/usr/bin/runc run etcd"]]
+)
+def test_usual_file_is_read_if_the_settings_cannot_be_observed(host: FakeSystemdHost, lines: list[str]) -> None:
+    host.write({OWN: unit(*lines), CONF: variables()})
+    assert found_on(host).source.paths == (CONF,)
+    assert launcher_on(host).kind == "unit"
+    host.write({CONF: ""})
+    assert error_on(host).problem.code == "settings-unknown"
+    host.write({f"{OWN}.d/requorum-fence.conf": "[Unit]\n"})
+    assert found_on(host).source.paths == (CONF,)
+
+
+def test_advice_to_pause_warns_about_the_quorum() -> None:
+    remedy = data_in_plain_container("h", Container("abc", "kv", "running"), "/data").remedy
+    assert remedy.index("If the quorum needs it") < remedy.index("docker pause")
