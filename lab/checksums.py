@@ -4,7 +4,7 @@ Recorded for each host:
 - mode, owner and SHA-256 of every file under /etc, /root, /home, /backup, /opt, /srv/tls and /var/lib/requorum, of etcd's
   unit files, of units created at run time, and of the files through which Requorum sets `--force-new-cluster`;
 - the names in /var/lib, the boot ID, and the PID and start time of sshd;
-- under Compose, the ID and the restart policy of each container;
+- under Compose and `docker run`, the ID and the restart policy of each container;
 - for an active etcd: its process, revision and member list;
 - for an etcd that has its WAL open and listens, but waits for quorum: the unit's invocation ID and restart count.
   systemd restarts such an etcd every 90 seconds and counts it. Any other restart is not counted, so it shows up as a
@@ -97,7 +97,7 @@ def of_host(lab: LabHosts, host: Host) -> dict[str, str]:
     if not lab.is_on(host):
         return {"power": "off"}
     data = shlex.quote(lab.record.spec.data_dir_of(host))
-    is_service = lab.record.spec.topology not in IN_CONTAINERS
+    is_service = lab.record.spec.topology not in (*IN_CONTAINERS, "supervisord")
     if is_service:
         inspect, pid = _INSPECT_SERVICE, 'systemctl show --property=MainPID --value "$unit"'
     else:
@@ -111,7 +111,7 @@ def of_host(lab: LabHosts, host: Host) -> dict[str, str]:
         data=data,
         waits=DEAF,
     )
-    if lab.record.spec.topology == "compose":
+    if lab.record.spec.topology in ("compose", "docker-run"):
         script += _CONTAINERS
     printed = lab.run(host, script).stdout
     result = {"power": "on"}

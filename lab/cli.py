@@ -257,7 +257,7 @@ def _parser() -> argparse.ArgumentParser:
     up.add_argument("--exec-start", default="bash", choices=spec.EXEC_STARTS, help="form of the unit's ExecStart")
     up.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
     etcd = "Debian release, which determines the etcd version: bullseye 3.3, bookworm 3.4 (default), trixie 3.5; "
-    etcd += "with Kubernetes, Compose or Podman always trixie"
+    etcd += "with Kubernetes, Compose, Podman or docker-run always trixie"
     up.add_argument("--release", default="bookworm", choices=spec.RELEASES, help=etcd)
     own = (
         f"etcd to use instead of the release's: {' or '.join(spec.FETCHED_VERSIONS)}, which is fetched, "

@@ -33,6 +33,7 @@ from lab import (
     rootfs,
     saved,
     state,
+    supervisord,
     wait,
     workloads,
 )
@@ -279,6 +280,9 @@ class Lab(PoweredHosts):
 def _build_root(spec: Spec, packages: tuple[str, ...], say: Callable[[str], None]) -> Path:
     """Build what all labs of this kind share, unless it exists, and return the root file system."""
     topology = "kubeadm" if spec.kubernetes else spec.topology
+    if topology == "supervisord":
+        topology = "external"
+        packages = (*packages, supervisord.PACKAGE)
     wanted = (spec.release, topology, spec.has_standins, binaries.directory(spec.etcd), packages)
     if spec.kubernetes and not kubernetes_programs.path_of(rootfs.path_of(*wanted), spec.kubernetes).is_dir():
         requirements.require_for_kubernetes(spec.kubernetes)

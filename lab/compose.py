@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -104,17 +103,3 @@ def with_override(host: Host, settings: Settings) -> Files:
         f"{layouts.PROJECT}/compose.override.yaml": text(override),
         f"{layouts.PROJECT}/etcd.env": text(["# The same on every host", *variables(settings)]),
     }
-
-
-def hold(upper: Path) -> str:
-    """Keep etcd from starting at the next boot of a powered-off host. Return the command that then undoes this."""
-    undo = []
-    for container in (upper / docker.DATA_ROOT).glob("containers/*"):
-        labels = json.loads((container / "config.v2.json").read_bytes())["Config"]["Labels"]
-        if labels.get("com.docker.compose.service") == "etcd":
-            path = container / "hostconfig.json"
-            config = json.loads(path.read_bytes())
-            undo.append(f"docker update --restart={config['RestartPolicy']['Name']} {container.name}")
-            config["RestartPolicy"]["Name"] = "no"
-            path.write_text(json.dumps(config), encoding="utf-8")
-    return " && ".join(undo)

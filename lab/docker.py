@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
+from pathlib import Path
 
 from lab import images, standins
 from lab.spec import Host
@@ -21,7 +22,7 @@ ETCD_CONTAINER = "etcd_container"
 ETCD_IMAGE = "registry.example.com/etcd"
 ETCD_WANTS = f"etc/systemd/system/{UNIT}.wants/{ETCD_UNIT}"
 DATA_ROOT = "var/lib/docker"
-STORAGE = {"container": DATA_ROOT, "compose": DATA_ROOT, "podman": "var/lib/containers"}
+STORAGE = {"container": DATA_ROOT, "compose": DATA_ROOT, "docker-run": DATA_ROOT, "podman": "var/lib/containers"}
 """The directory of the container engine, by topology."""
 
 # Containers use the host's network. /proc/sys is read-only, and a host cannot load the kernel's netfilter modules.
@@ -125,3 +126,16 @@ def files() -> Iterable[File | Link]:
     yield File(f"etc/systemd/system/{ETCD_UNIT}", _ETCD_UNIT, 0o644)
     yield Link(ETCD_WANTS, f"/etc/systemd/system/{ETCD_UNIT}")
     yield Link("etc/systemd/system/etcd.service", "/dev/null")
+
+
+def hold(upper: Path) -> str:
+    """Keep Docker from starting etcd at the next boot of a powered-off host. Return the command that then undoes this."""
+    undo = []
+    for container in (upper / DATA_ROOT).glob("containers/*"):
+        if json.loads((container / "config.v2.json").read_bytes())["Config"]["Image"] == images.ETCD:
+            path = container / "hostconfig.json"
+            config = json.loads(path.read_bytes())
+            undo.append(f"docker update --restart={config['RestartPolicy']['Name']} {container.name}")
+            config["RestartPolicy"]["Name"] = "no"
+            path.write_text(json.dumps(config), encoding="utf-8")
+    return " && ".join(undo)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from lab import compose, etcd_files, layouts, podman
+from lab import compose, docker_run, etcd_files, layouts, podman, supervisord
 from lab.settings import Files, Settings, take, text, variable, variables
 from lab.spec import Host, Spec
 
@@ -162,4 +162,10 @@ _RENDERERS: dict[str, Callable[[Host, Settings], Files]] = {
     "quadlet-environment": podman.quadlet_with_environment,
     "quadlet-exec": podman.quadlet_with_exec,
     "podman-unit": podman.detached_unit,
+    "run-flags": docker_run.with_flags,
+    "run-variables": docker_run.with_variables,
+    "run-entrypoint": docker_run.with_entrypoint,
+    "supervised-script": supervisord.with_script,
+    "supervised-group": supervisord.with_group,
+    "supervised-command": supervisord.with_command,
 }

@@ -15,14 +15,18 @@ MIXED = "mixed"
 MIXED_HOSTS = ("mixture", "yaml", "flags", "kubespray", "environment")
 NAMES = (DEFAULT, "debian", "kubespray", "flags", "environment", "yaml", MIXED)
 """The layouts that a lab can be built with."""
-OF_ENGINE = {
+OF_TOPOLOGY = {
     "compose": ("compose-command", "compose-environment", "compose-override"),
     "podman": ("quadlet-environment", "quadlet-exec", "podman-unit"),
+    "docker-run": ("run-flags", "run-variables", "run-entrypoint"),
+    "supervisord": ("supervised-script", "supervised-group", "supervised-command"),
 }
 """The layouts of the hosts of these topologies, in order."""
 
 PROJECT = "/opt/etcd"
 """The directory of the Compose project."""
+UNPACKED = "/opt/etcd"
+"""The directory of the etcd that supervisord runs."""
 ENGINE_TLS = "/etc/etcd/tls"
 GENERATED_UNITS = "/run/systemd/generator"
 PACKAGE_UNITS = "/lib/systemd/system"
@@ -53,6 +57,7 @@ class Layout:
         certificates: None if etcd does not use TLS.
         restarts_forever: systemd waits so long between restarts that it never gives up on a failing etcd.
         volume: the host's path of the data directory, if the layout determines it.
+        restart_policy: that of etcd's container, if Docker itself restarts it.
     """
 
     unit: str = "etcd"
@@ -62,6 +67,7 @@ class Layout:
     certificates: Certificates | None = None
     restarts_forever: bool = False
     volume: str = ""
+    restart_policy: str = "always"
 
     @property
     def unit_file(self) -> str:
@@ -76,6 +82,9 @@ def _certificates_in(directory: str) -> Certificates:
 
 _IN_ENGINE = Layout(user="root", certificates=_certificates_in(ENGINE_TLS), restarts_forever=True)
 _QUADLET = replace(_IN_ENGINE, units=GENERATED_UNITS)
+_SUPERVISED = Layout(
+    unit="supervisor", units=PACKAGE_UNITS, programs=UNPACKED, certificates=_certificates_in(f"{UNPACKED}/certs")
+)
 _MEMBER = ("/etc/ssl/etcd/ssl/member-{host}.pem", "/etc/ssl/etcd/ssl/member-{host}-key.pem")
 
 OF_HOST = {
@@ -103,6 +112,12 @@ OF_HOST = {
     "quadlet-environment": replace(_QUADLET, volume="/var/lib/containers/storage/volumes/systemd-etcd-data/_data"),
     "quadlet-exec": _QUADLET,
     "podman-unit": replace(_IN_ENGINE, unit="container-etcd"),
+    "run-flags": replace(_IN_ENGINE, volume="/var/lib/docker/volumes/etcd-data/_data"),
+    "run-variables": replace(_IN_ENGINE, restart_policy="unless-stopped"),
+    "run-entrypoint": _IN_ENGINE,
+    "supervised-script": _SUPERVISED,
+    "supervised-group": _SUPERVISED,
+    "supervised-command": _SUPERVISED,
     KUBEADM: Layout(user="root", certificates=_certificates_in("/etc/kubernetes/pki/etcd")),
 }
 """The layouts of a single host, by name."""
@@ -110,5 +125,5 @@ OF_HOST = {
 
 def name_for_host(layout: str, index: int, topology: str = "") -> str:
     """Return the name of the layout of the host at `index` in a lab with this layout and topology."""
-    names = OF_ENGINE.get(topology) or (MIXED_HOSTS if layout == MIXED else (layout,))
+    names = OF_TOPOLOGY.get(topology) or (MIXED_HOSTS if layout == MIXED else (layout,))
     return names[index % len(names)]

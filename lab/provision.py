@@ -169,7 +169,7 @@ def _install(record: Record, host: Host, disk: Disk) -> None:
     """Put etcd's programs, unit and settings where the host's layout has them, and hide what it lacks of the package."""
     spec, layout = record.spec, host.layout
     for path, text in layout_files.files(spec, record.hosts, host).items():
-        disk.write(disk.resolve(path), text)
+        disk.write(disk.resolve(path), text, 0o755 if text.startswith("#!") else 0o644)
     if layout.unit_file != PACKAGE_UNIT:
         disk.hide(disk.resolve(PACKAGE_UNIT))
     if layout.programs != layouts.PACKAGE_PROGRAMS:
@@ -181,8 +181,9 @@ def _install(record: Record, host: Host, disk: Disk) -> None:
     runtime = runtimes.of(spec, host)
     if runtime.wants and spec.topology != "container":  # `docker.files` has that link
         disk.link(runtime.wants, runtime.wants_points_at)
-    if spec.topology in WITH_ENGINE:
+    if spec.topology in layouts.OF_TOPOLOGY:
         disk.hide("etc/init.d/etcd")
+    if spec.topology in WITH_ENGINE:
         wants = "etc/systemd/system/multi-user.target.wants"
         disk.link(f"{wants}/{os.path.basename(images.FIRST_BOOT)}", images.FIRST_BOOT)
     if host.layout_name == "debian":
@@ -226,7 +227,7 @@ def _openshift(record: Record, host: Host, secrets: Path) -> Iterator[File | Lin
         yield from masters.files(record, host, secrets)
         yield from masters.unit_files()
         yield from masters.scripts()
-    if topology in ("external", *WITH_ENGINE):
+    if topology in ("external", *layouts.OF_TOPOLOGY):
         return
     yield File("etc/profile.d/etcdctl.sh", standins.text("etcdctl.sh"), 0o755)
     if topology == "container":

@@ -34,8 +34,10 @@ STANDIN_PACKAGES = ("python3", "python3-yaml", "curl")
 KUBERNETES_PACKAGES = ("containerd", "runc", "curl")
 
 # Additional packages for the topologies with a container engine.
+_DOCKER = ("docker.io", "docker-cli", "docker-compose")
 ENGINE_PACKAGES = {
-    "compose": ("docker.io", "docker-cli", "docker-compose"),
+    "compose": _DOCKER,
+    "docker-run": _DOCKER,  # the same packages, so that both share one root file system
     "podman": ("podman", "crun", "netavark", "nftables"),
 }
 

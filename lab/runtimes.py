@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lab import compose, docker, images, kubelet, kubernetes_programs, layouts, podman, pods
+from lab import compose, docker, docker_run, images, kubelet, kubernetes_programs, layouts, podman, pods, supervisord
 from lab.spec import STACKED, Host, Spec
 
 _WAIT_FOR_EXIT = (
@@ -83,19 +83,52 @@ CONTAINER = Runtime(
 
 _LAB_ETCDCTL = f"env ETCDCTL_API=3 /{images.LAB_ETCDCTL}"
 
+
+def _container_state(container: str) -> str:
+    # A `docker` command would start a stopped Docker through its socket. During a boot, its start is still a queued job.
+    return (
+        'if systemctl is-active --quiet docker || [ -n "$(systemctl show --property=Job --value docker)" ]; then '
+        f"case $(docker inspect --format '{{{{.State.Status}}}}' {container} 2> /dev/null) in "
+        "running) echo active ;; restarting) echo activating ;; *) echo inactive ;; esac; else echo inactive; fi"
+    )
+
+
 COMPOSE = Runtime(
     what="Compose service etcd",
     stop=f"docker stop {compose.CONTAINER}",
     mask=f"docker update --restart=no {compose.CONTAINER}",
     start=f"{compose.COMMAND} up --detach --no-recreate && docker update --restart=always {compose.CONTAINER}",
-    # A `docker` command would start a stopped Docker through its socket. During a boot, its start is still a queued job.
-    state='if systemctl is-active --quiet docker || [ -n "$(systemctl show --property=Job --value docker)" ]; then '
-    f"case $(docker inspect --format '{{{{.State.Status}}}}' {compose.CONTAINER} 2> /dev/null) in "
-    "running) echo active ;; restarting) echo activating ;; *) echo inactive ;; esac; else echo inactive; fi",
+    state=_container_state(compose.CONTAINER),
     wants="",
     wants_points_at="",
     etcdctl=_LAB_ETCDCTL,
-    hold=compose.hold,
+    hold=docker.hold,
+)
+
+DOCKER_RUN = replace(
+    COMPOSE,
+    what=f"container {docker_run.CONTAINER}",
+    stop=f"docker stop {docker_run.CONTAINER}",
+    mask="",
+    start=f"docker start {docker_run.CONTAINER}",
+    state=_container_state(docker_run.CONTAINER),
+)
+
+SUPERVISORD = Runtime(
+    what=f"supervisord's program {supervisord.PROGRAM}",
+    # supervisord may stop only the start script. etcd is then left in that script's process group.
+    stop=f"{supervisord.WAIT_FOR_DAEMON}; group=$(supervisorctl pid {supervisord.PROGRAM}); "
+    f'supervisorctl stop {supervisord.PROGRAM}; [ "$group" -gt 1 ] && kill -- "-$group"; {_WAIT_FOR_EXIT}',
+    mask="",
+    # supervisorctl fails if etcd exits within `startsecs`, as an emptied member does.
+    start=f"{supervisord.WAIT_FOR_DAEMON}; supervisorctl start {supervisord.PROGRAM} || true",
+    state=f"{supervisord.WAIT_FOR_DAEMON}; case $(supervisorctl status {supervisord.PROGRAM}) in "
+    "*RUNNING* | *STARTING*) echo active ;; *BACKOFF*) echo activating ;; *FATAL*) echo failed ;; "
+    "*) echo inactive ;; esac",
+    wants="",
+    wants_points_at="",
+    etcdctl=f"env ETCDCTL_API=3 {layouts.UNPACKED}/etcdctl",
+    hold=supervisord.hold,
 )
 
 
@@ -156,5 +189,11 @@ def of(spec: Spec, host: Host | None = None) -> Runtime:
         return _podman(layout)
     if spec.topology in STACKED:
         return KUBEADM
-    uniform = {"static-pod": STATIC_POD, "container": CONTAINER, "compose": COMPOSE}
+    uniform = {
+        "static-pod": STATIC_POD,
+        "container": CONTAINER,
+        "compose": COMPOSE,
+        "docker-run": DOCKER_RUN,
+        "supervisord": SUPERVISORD,
+    }
     return uniform.get(spec.topology) or _service(layout)

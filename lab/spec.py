@@ -11,12 +11,25 @@ from lab.errors import LabError
 
 DOMAIN = "example.com"
 RELEASES = ("bullseye", "bookworm", "trixie")
-TOPOLOGIES = ("external", "colocated", "static-pod", "container", "compose", "podman", "kubeadm", "statefulset")
+WITH_DEFINITION = ("compose", "podman")
+"""The topologies whose containers a current engine creates from the operator's files."""
+DATA_ONLY = ("docker-run", "supervisord")
+"""The topologies in which Requorum cannot edit etcd's settings."""
+TOPOLOGIES = (
+    "external",
+    "colocated",
+    "static-pod",
+    "container",
+    *WITH_DEFINITION,
+    *DATA_ONLY,
+    "kubeadm",
+    "statefulset",
+)
 STACKED = ("kubeadm", "statefulset")
 """The topologies whose hosts run a Kubernetes control plane, with its own etcd in a static pod."""
 ON_MASTERS = ("colocated", "static-pod")
 """The topologies whose hosts are OpenShift masters."""
-WITH_ENGINE = tuple(layouts.OF_ENGINE)
+WITH_ENGINE = (*WITH_DEFINITION, "docker-run")
 """The topologies whose hosts have a current container engine, and etcd only in an image without a shell."""
 ENGINE_RELEASE = "trixie"
 """The only release that has Compose 2 and Quadlet."""
@@ -63,9 +76,9 @@ class Spec:
         topology: how etcd runs. `external`: as a service on dedicated hosts. `colocated`: as a service on fake
             OpenShift masters (`lab.standins`), as up to 3.9. `static-pod`: as a static pod on such masters, as from
             3.10. `container`: through a unit that calls `docker run`, on dedicated hosts. `kubeadm`: as a static pod of
-            a real Kubernetes control plane. `compose`, `podman`: see `lab.compose` and `lab.podman`; with these, the
-            default of `release` is ENGINE_RELEASE. `statefulset`: in pods, which `lab.statefulset` deploys on a
-            Kubernetes with one control plane host.
+            a real Kubernetes control plane. `compose`, `podman`, `docker-run`: see the modules of those names; with
+            these, the default of `release` is ENGINE_RELEASE. `supervisord`: see `lab.supervisord`. `statefulset`: in
+            pods, which `lab.statefulset` deploys on a Kubernetes with one control plane host.
         release: the Debian release, which determines the etcd version: bullseye 3.3.25, bookworm 3.4.23, trixie 3.5.16.
         disk_mib: the size of each host's disk. With 0, hosts share this machine's disk, which cannot be filled.
         flannel: run a fake flanneld and serve the v2 API to it. It runs on the client-only hosts if there are any, and
@@ -193,6 +206,8 @@ class Spec:
             errors += self._kubernetes_errors()
         if self.topology in WITH_ENGINE and (self.release != ENGINE_RELEASE or self.quoted or self.flannel):
             errors.append(f"topology {self.topology!r}: requires release {ENGINE_RELEASE}, without quoted or flannel")
+        if self.topology == "supervisord" and (self.quoted or self.flannel or self.exec_start != "bash"):
+            errors.append("topology 'supervisord': quoted, flannel, exec_start and rhel7 do not apply to it")
         if self.topology == "container" and self.quoted:
             errors.append("quoted: docker --env-file keeps quotes, so etcd would not start")
         if self.topology != "external" and (self.masters or self.nodes > self.workers):

@@ -253,7 +253,7 @@ def assert_cluster_complete(lab: Lab, writes: Iterable[Write], hosts: Sequence[s
 def left_behind(lab: Lab) -> list[str]:
     """Return the leftovers of a recovery: --force-new-cluster in any configuration or process, a fence, or a marker.
 
-    restored.json is not one: it stays for as long as the cluster does.
+    restored.json and observed.json are none: they stay for as long as the cluster does.
     """
     script = r"""
 grep -rnIE 'force.new.cluster' /etc/systemd /run/systemd /usr/lib/systemd/system /etc/{containers,etcd,environment} $settings -i
@@ -261,7 +261,9 @@ systemctl show $unit --property=ExecStart,Environment,EnvironmentFiles,DropInPat
 for pid in $(pidof etcd); do
     for file in cmdline environ; do tr '\0' '\n' < /proc/$pid/$file | grep -i force; done
 done
-find /etc/systemd /run/systemd /run/requorum* /var/lib/requorum ! -type d -path '*requorum*' ! -name restored.json 2>/dev/null
+find /etc/systemd /run/systemd /run/requorum* /var/lib/requorum ! -type d -path '*requorum*' \
+    ! -name restored.json ! -name observed.json 2>/dev/null
+find $data -maxdepth 1 -name proxy
 find /etc /usr/lib/systemd/system -name '*.requorum.*'
 [ ! -d /etc/origin/node/pods ] || find /etc/origin/node \( -name 'pods-stopped*' -o -name '.*' \)
 [ -L /run/systemd/generator/multi-user.target.wants/$unit.service ] && wanted=generated || wanted=enabled
@@ -269,18 +271,26 @@ systemctl is-enabled $unit | grep -vx $wanted
 if [ $unit = docker ]; then
     find /opt -name '*requorum*' ! -path '*/data/*'
     docker inspect $(docker ps -aq) | grep -iE 'force.new.cluster|requorum'
-    docker inspect --format '{{.Name}} restart={{.HostConfig.RestartPolicy.Name}}' $(docker ps -aq) | grep -v =always
+    docker inspect --format '{{.Name}} restart={{.HostConfig.RestartPolicy.Name}}' $(docker ps -aq) | grep -v =$policy
 fi
 true
 """
     spec = lab.record.spec
 
     def search(host: Host) -> list[str]:
-        units = {"container": "etcd_container", "static-pod": "origin-node", "compose": "docker"}
+        units = {
+            "container": "etcd_container",
+            "static-pod": "origin-node",
+            "compose": "docker",
+            "docker-run": "docker",
+        }
         unit = units.get(spec.topology, host.layout.unit)
         paths = layout_files.files(spec, lab.hosts, host)
         settings = " ".join(path for path in paths if "/systemd/" not in path and not path.startswith("/etc/etcd/"))
-        return lab.run(host, f"unit={unit} settings='{settings}'\n{script}").stdout.splitlines()
+        variables = (
+            f"unit={unit} settings='{settings}' data={spec.data_dir_of(host)} policy={host.layout.restart_policy}"
+        )
+        return lab.run(host, f"{variables}\n{script}").stdout.splitlines()
 
     found = in_parallel(search, lab.hosts)
     return [f"{host.short}: {line}" for host, lines in zip(lab.hosts, found, strict=True) for line in lines]

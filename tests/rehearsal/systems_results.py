@@ -15,7 +15,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from lab import binaries
-from lab.spec import WITH_ENGINE, Spec
+from lab.spec import WITH_DEFINITION, Spec
 from lab.state import locked, write_atomically
 from tests.rehearsal.matrix_results import code, commit
 from tests.rehearsal.runbook_runs import PROJECT, SEED
@@ -82,7 +82,7 @@ def _latest() -> dict[str, Result]:
 
 def _table(runs: Sequence[Result]) -> str:
     failed = [f"- failed: `{one.test}`: {one.why.splitlines()[0]}" for one in runs if one.why]
-    topologies = (*TOPOLOGIES, *WITH_ENGINE)
+    topologies = (*TOPOLOGIES, *WITH_DEFINITION)
     lines = [
         "# Results by topology and etcd version",
         "",

@@ -10,7 +10,7 @@ import pytest
 
 from lab import Lab, checksums, compose, images, layout_files
 from lab.parallel import in_parallel
-from lab.spec import WITH_ENGINE, Host
+from lab.spec import WITH_DEFINITION, Host
 from lab.writer import Write
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import assert_never_forced
@@ -48,7 +48,7 @@ exec /usr/sbin/runc "$@"
 """
 
 
-@pytest.fixture(params=WITH_ENGINE)
+@pytest.fixture(params=WITH_DEFINITION)
 def lab(request: pytest.FixtureRequest, labs: Labs) -> Lab:
     return labs(topology=request.param)
 

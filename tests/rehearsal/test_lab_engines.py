@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from lab import Lab, checksums, saved
-from lab.spec import WITH_ENGINE
+from lab.spec import WITH_DEFINITION
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.runbook_runs import assert_cluster_complete, left_behind, written
 from tests.rehearsal.test_engines import assert_survives_recreation, etcd_processes, lose_quorum
 
-pytestmark = [pytest.mark.full, pytest.mark.parametrize("topology", WITH_ENGINE)]
+pytestmark = [pytest.mark.full, pytest.mark.parametrize("topology", WITH_DEFINITION)]
 
 
 def assert_stopped(lab: Lab) -> None:

@@ -40,6 +40,10 @@ def test_container_engines_need_trixie_and_their_hosts_differ(topology: str) -> 
         Spec(topology=topology, release="bullseye").validate()
 
 
+def test_docker_run_needs_no_root_file_system_of_its_own() -> None:
+    assert rootfs.path_of("trixie", "docker-run") == rootfs.path_of("trixie", "compose")
+
+
 def test_debian_layout_sets_only_another_data_directory_than_the_package() -> None:
     for spec, line in (
         (Spec(layout="debian"), '\n# ETCD_DATA_DIR="/var/lib/etcd/default"\n'),
