@@ -71,6 +71,11 @@ def of_etcd(lab: Lab, host: Host) -> Samples:
     return Samples(lambda: _sum("RssAnon", _pids(processes)))
 
 
+def of_every_etcd(lab: Lab, host: Host) -> Samples:
+    """Sample the anonymous bytes of all etcd processes on a host, including the temporary ones that work on a copy."""
+    return Samples(lambda: _sum("RssAnon", map(str, machine.etcd_pids(lab.record, host))))
+
+
 def _pids(processes: Path) -> list[str]:
     try:
         return processes.read_text(encoding="ascii").split()

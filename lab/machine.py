@@ -220,18 +220,20 @@ def run_inside(
     )
 
 
-def _etcd_pid(record: Record, host: Host) -> int | None:
+def etcd_pids(record: Record, host: Host) -> list[int]:
+    """Return this machine's IDs of all the etcd processes on a host."""
+    pids = []
     for pid in cgroups.pids(group(record, host)):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             if Path(f"/proc/{pid}/comm").read_bytes() == b"etcd\n":
-                return pid
-    return None
+                pids.append(pid)
+    return pids
 
 
 def listens(record: Record, host: Host, port: int) -> bool:
     """Return whether the host listens on TCP `port`. This reads /proc, so the server sees no connection."""
     # A container engine listens on a published port before etcd does, so look into etcd's own network namespace.
-    pid = _etcd_pid(record, host) if record.spec.topology in WITH_ENGINE else init_pid(record, host)
+    pid = next(iter(etcd_pids(record, host)), None) if record.spec.topology in WITH_ENGINE else init_pid(record, host)
     if pid is None:
         return False
     rows: list[str] = []

@@ -69,6 +69,7 @@ SECONDS_PER_TEST = {
     "tests/rehearsal/test_kube*": 480,
     "tests/rehearsal/statefulset/test_lab.py": 90,
     "tests/rehearsal/statefulset/*": 200,
+    "tests/rehearsal/test_data_only.py": 180,
     "tests/rehearsal/test_engines.py": 200,
     "tests/rehearsal/test_get_objects.py": 100,
     "tests/rehearsal/test_compose_application.py": 100,

@@ -7,7 +7,8 @@ database, the number of commands depends on the layout of its pages, so only the
 
 REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": POINT, "how": HOW, "meet": DIRECTORY}. Where hosts work
 concurrently, ordinals vary. For a kill there, replace "point" with "change", a regular expression that is matched against
-each change's class name, a space and its description. HOW is one of:
+each change's class name, a space and its description. With "step", it is matched only in steps whose ID begins with that
+text. HOW is one of:
 
 - before, after: kill the run before or after the command.
 - cut: close the connection once the host reports that the script is running, before the result is read.
@@ -132,7 +133,10 @@ def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any
     if "record" in wanted:
         with open(wanted["record"], "a", encoding="utf-8") as stream:
             stream.write(f"{point} {remote.name} {change.partition(' ')[0]}".rstrip() + "\n")
-    if point != wanted.get("point") and not ("change" in wanted and re.match(wanted["change"], change)):
+    is_wanted_change = (
+        "change" in wanted and re.match(wanted["change"], change) and step.startswith(wanted.get("step", ""))
+    )
+    if point != wanted.get("point") and not is_wanted_change:
         return proceed()
     return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, proceed)
 
