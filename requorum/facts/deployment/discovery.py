@@ -209,7 +209,7 @@ fi
 
 _COMMAND = f"""{FIND}{FIRST_ARGUMENT}{PRINT_FILE}{MUST}
 shopt -s nullglob
-unset etcd_unit
+unset etcd_unit etcd_launcher  # an earlier discovery has bound them
 find_runtime
 host= machine= folders='{UNIT_DIRECTORIES}'
 {{ read -r host < /proc/sys/kernel/hostname; read -r machine < /etc/machine-id; }} 2>/dev/null

@@ -284,3 +284,9 @@ def test_home_directory_comes_from_the_hosts_user_database(host: FakeSystemdHost
     host.write({OWN: unit(f"User={user}", "WorkingDirectory=~", f"ExecStart=/usr/bin/etcd --data-dir={path}")})
     conf = found_on(host).conf
     assert (conf and conf.data_dir, host.round_trips) == (f"{pwd.getpwuid(0).pw_dir}/kv", 1)
+
+
+def test_second_discovery_ignores_the_launcher_that_the_first_has_bound(host: FakeSystemdHost) -> None:
+    host.write({OWN: MEMBER})
+    found = discovery.parse(host.run(f"etcd_launcher=unit\n{discovery.command()}").stdout)
+    assert [candidate.name for candidate in found.candidates] == ["etcd.service"]
