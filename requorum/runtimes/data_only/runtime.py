@@ -8,7 +8,7 @@ from typing import cast
 
 from requorum.changes import Change
 from requorum.changes.data_dir import CreateDataDir
-from requorum.changes.files import WriteFile
+from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.service import EnableEtcd
 from requorum.diagnosis.manual_edits import describe_edit
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
@@ -22,6 +22,9 @@ from requorum.problems import Problem
 from requorum.runtimes.base import Runtime, check_unit_enabled, format_steps, kill_if_hung, numeric_user
 from requorum.runtimes.data_only.changes import PlaceFence, RemoveFence, StartLauncher, StopLauncher, WriteFirstWal
 from requorum.runtimes.image_tools import ExtractTools
+
+_STOPPED_NOTE = "/run/requorum-stopped"
+"""launcher.sh writes it. It must not outlast the run, because the operator may start etcd afterwards."""
 
 
 class DataOnly(Runtime):
@@ -162,7 +165,7 @@ class DataOnlyProgram(DataOnly):
         return None
 
     def remove_tools(self, facts: HostFacts) -> list[Change]:
-        return []
+        return [RemoveFile(facts.name, _STOPPED_NOTE)]
 
     def program_advice(self, facts: HostFacts) -> ProgramAdvice:
         install = "Put the programs of etcd's release on the host, and set `etcd.bin_dir` to their directory."
@@ -179,6 +182,9 @@ class DataOnlyProgram(DataOnly):
 class DataOnlyContainer(DataOnly):
     def extract_tools(self, facts: HostFacts) -> Change | None:
         return ExtractTools(facts.name, facts.image, _launcher(facts).engine or "docker")
+
+    def remove_tools(self, facts: HostFacts) -> list[Change]:
+        return [*super().remove_tools(facts), RemoveFile(facts.name, _STOPPED_NOTE)]
 
     def container_user(self, facts: HostFacts) -> tuple[str, set[str]]:
         user, _, group = _source(facts).user.partition(":")

@@ -11,6 +11,7 @@ from requorum.changes.data_dir import MoveAside
 from requorum.facts.deployment.runtime import RuntimeFacts
 from requorum.facts.host import MissingFactError
 from requorum.operations import etcd, fence
+from requorum.operations.image_tools import remove_tools
 from requorum.remote import script
 from requorum.runtimes.data_only.changes import PlaceFence, StopLauncher, WriteFirstWal
 from requorum.runtimes.registry import runtime_for
@@ -76,3 +77,8 @@ def test_the_fence_is_neither_backed_up_nor_moved_aside(tmp_path):
     MoveAside("host", str(data), f"{data}/openshift-backup-old").do(shell)
     assert list(tmp_path.rglob("proxy")) == [data / "proxy"]
     assert len(list(tmp_path.rglob("file"))) == 2
+
+
+def test_note_of_a_stop_does_not_outlast_the_run() -> None:
+    removals = remove_tools(in_container(healthy(0, members(0, 1, 2))))
+    assert "rm /run/requorum-stopped" in [change.describe() for change in removals]
