@@ -109,6 +109,7 @@ def test_container_with_rm_is_never_stopped(labs: Labs, tmp_path: Path) -> None:
     lab.run(survivor, f"docker rm --force {docker_run.CONTAINER}")
     lab.run(survivor, f"sed 's/--restart always/--rm/' {docker_run.CREATE} | sh")
     lab.wait_healthy()
+    written(lab, 5)
     init(lab, tmp_path)
     erase(lab, lab.hosts[1:])
     assert_refused(run_unchanged(lab), "--rm")
