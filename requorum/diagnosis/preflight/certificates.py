@@ -339,8 +339,9 @@ def _ca_bundles(
             remedy = f"{_reissue_remedy(host.name)}\nAlternatively, install the right CA bundle yourself."
             problems.append(Problem("ca-bundle-mismatch", host.name, summary, remedy))
             continue
-        source = survivor.certificates.file(PAIRS[kind].ca) or _file(survivor, PAIRS["peer"].ca)
-        bundles[file.path] = source.pem.decode("ascii", "replace")
+        source = survivor.certificates.file(PAIRS[kind].ca) or survivor.certificates.file(PAIRS["peer"].ca)
+        if source:  # Without one there is no signer either, which is reported.
+            bundles[file.path] = source.pem.decode("ascii", "replace")
     return bundles, list(dict.fromkeys(problems))  # both kinds usually share one bundle
 
 

@@ -358,8 +358,6 @@ def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
     is_certain = named in (unit.name, *unit.aliases) or unit.name == SERVICE or unit.is_fenced
     if unit.type == "oneshot" and not is_certain:  # a backup or a defragmentation, which may start a temporary etcd
         return None
-    if unit.is_shared and not is_certain:
-        return None
     starts = re.findall(r"(?m)^ExecStart=.+", "\n".join(found.files.texts.get(path, "") for path in unit.files))
     if starts and _FLATCAR.match(starts[-1]):  # It passes variables to Docker in a loop.
         return _Reading(unit, error=NotEtcdError(f"{unit.name} uses Flatcar's wrapper.")) if is_certain else None
@@ -368,6 +366,8 @@ def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
     except NotEtcdError as error:
         return _Reading(unit, error=error) if is_certain else None
     except ConfigError as error:
+        if unit.is_shared and not is_certain:
+            return None
         names_etcd = any(_NAMES_ETCD.search(found.files.texts.get(path, "")) for path in unit.files)
         return _Reading(unit, error=error) if is_certain or names_etcd or found.runs_in(unit.name) else None
 

@@ -138,6 +138,11 @@ def test_ca_bundle_is_copied_from_the_survivor() -> None:
     assert (order.problems, order.trusted) == ((), (("/etc/etcd/ca.crt", (OTHER + CA).decode()),))
 
 
+def test_survivor_without_tls_has_no_bundle_to_copy() -> None:
+    (order,) = orders_for(replace(SURVIVOR, certificates=replace(SURVIVOR.certificates, files=())), NEW)
+    assert [found.code for found in order.problems] == ["ca-unavailable"]
+
+
 def test_interrupted_issuing_is_finished() -> None:
     """The run was killed after installing the server certificate, so no file is missing and the key is already new."""
     half = replace(

@@ -12,7 +12,7 @@ from requorum import invocation
 from requorum.engine.survey.describe import describe_commands
 from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.model import URL_SETTINGS
-from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource
+from requorum.etcd.config.observed import RECORD, Launcher, ObservedSource, launcher_of
 from requorum.facts.containers.docker import Container
 from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery_errors import DiscoveryError
@@ -172,9 +172,12 @@ def test_wrapper_that_gets_the_usual_file_keeps_its_runtime(host: FakeSystemdHos
 
 
 @pytest.mark.parametrize("name", ["supervisor", "cron", "ssh", "rc-local"])
-def test_unit_that_runs_other_things_is_never_chosen(host: FakeSystemdHost, name: str) -> None:
+def test_opaque_unit_that_runs_other_things_is_never_chosen(host: FakeSystemdHost, name: str) -> None:
     host.write(
-        {f"{SYSTEM}/{name}.service": unit("ExecStart=/opt/all"), "/opt/all": f"#!/bin/sh\netcd{flags()} &\nweb\n"}
+        {
+            f"{SYSTEM}/{name}.service": unit("ExecStart=/opt/all"),
+            "/opt/all": f"#!/bin/sh\netcd $(cat /opt/more){flags()} &\nweb\n",
+        }
     )
     host.process(7, f"/system.slice/{name}.service")
     problem = error_on(host).problem
@@ -247,3 +250,9 @@ def test_usual_file_is_read_if_the_settings_cannot_be_observed(host: FakeSystemd
 def test_advice_to_pause_warns_about_the_quorum() -> None:
     remedy = data_in_plain_container("h", Container("abc", "kv", "running"), "/data").remedy
     assert remedy.index("If the quorum needs it") < remedy.index("docker pause")
+
+
+def test_rc_local_that_can_be_followed_keeps_its_runtime(host: FakeSystemdHost) -> None:
+    host.write({f"{SYSTEM}/rc-local.service": unit("ExecStart=/opt/all"), "/opt/all": f"#!/bin/sh\netcd{flags()} &\n"})
+    deployment = discover("h", host)
+    assert (deployment.unit, launcher_of(deployment.conf)) == ("rc-local.service", None)
