@@ -107,7 +107,8 @@ def test_fence_holds_against_restarts_and_a_reboot(labs: Labs, tmp_path: Path, t
     commands = []
     if topology == "supervisord":
         restart_every_second(lab)
-        commands = ["--stop-command", f"supervisorctl signal TERM {supervisord.PROGRAM}", "--start-command", "true"]
+        commands = ["--stop-command", f"supervisorctl signal TERM {supervisord.PROGRAM}"]
+        commands += ["--start-command", f"supervisorctl start {supervisord.PROGRAM}"]
     writes = written(lab, 50)
     init(lab, tmp_path, *commands)
     empty(lab, lab.hosts[1:])
@@ -132,7 +133,9 @@ def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None
 
     define("stop", "true")
     define("start", "true")
-    init(lab, tmp_path, "--stop-command", "/root/stop", "--start-command", "/root/start")
+    # The name of the program leads Requorum to the settings of the emptied hosts.
+    wrapped_start = f"/root/start supervisorctl start {supervisord.PROGRAM}"
+    init(lab, tmp_path, "--stop-command", "/root/stop", "--start-command", wrapped_start)
     erase(lab, [lab.hosts[0], lab.hosts[2]])
     assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost", says=["/root/stop", "/root/start"])
     assert not any(lab.path_on(host, "/root/ran").exists() for host in lab.hosts)
@@ -141,7 +144,7 @@ def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None
     not_stopped = run(lab)
     print(not_stopped.output)
     assert not_stopped.exit == 1
-    assert "/root/stop" in not_stopped.flat.rpartition("FAILED")[2]
+    assert "after this stop command: /root/stop" in not_stopped.flat
     assert lab.run(survivor, "pidof etcd").stdout == process
     assert len(keys_of(lab, survivor)) == len(writes)
 
@@ -149,9 +152,9 @@ def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None
     not_started = run(lab)
     print(not_started.output)
     assert not_started.exit == 1
-    assert "/root/start" in not_started.flat.rpartition("FAILED")[2]
+    assert "after this start command: /root/start" in not_started.flat
 
-    define("start", f"{lab.runtime.start}; exit 1")
+    define("start", '"$@"; exit 1')
     recover(lab, writes)
 
 
