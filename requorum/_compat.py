@@ -378,6 +378,19 @@ def add_moved_operations(backup: ModuleType) -> None:
         setattr(backup, name, resolve_name(f"requorum.procedures.v2.operations:{name}"))
 
 
+def keep_script_subclasses() -> None:
+    """Let a site's subclass of `Change` still be a script if it defines `act` or `test`, as every change was in 0.5.0."""
+    base = import_module("requorum.changes.base")
+
+    def adopt(cls: type) -> None:
+        if not issubclass(cls, base.ScriptChange) and (hasattr(cls, "act") or hasattr(cls, "test")):
+            bases = tuple(parent for parent in cls.__bases__ if parent is not base.Change)
+            cls.__bases__ = (*bases, base.ScriptChange)
+        super(base.Change, cls).__init_subclass__()  # type: ignore[misc]
+
+    base.Change.__init_subclass__ = classmethod(adopt)
+
+
 class _Importer:
     """Find and load the old modules."""
 

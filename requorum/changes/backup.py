@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Protocol, runtime_checkable
 
-from requorum.changes.base import BACKUP_GLOB, Change, Shell, quote
+from requorum.changes.base import BACKUP_GLOB, Change, ScriptChange, Shell, quote
 from requorum.changes.sandbox import STOP
 from requorum.facts.containers.pod_profile import KUBEADM
 from requorum.facts.deployment.config_files import location
@@ -79,7 +79,7 @@ def _status_scratch(backup: str) -> str:
 
 
 @dataclass(frozen=True)
-class CopyTree(Change):
+class CopyTree(ScriptChange):
     """Copy a directory with owners, modes and labels. The copy gets its name and checksums only when it is complete.
 
     A symlink that leaves the directory is replaced by a copy of its target, such as a WAL on a separate disk.
@@ -260,7 +260,7 @@ fill"""
 
 
 @dataclass(frozen=True)
-class RemovePartialCopies(Change):
+class RemovePartialCopies(ScriptChange):
     """Remove copies that a power loss or a timeout left incomplete. Each can be as large as the data."""
 
     paths: tuple[str, ...]
@@ -289,7 +289,7 @@ done"""
 
 
 @dataclass(frozen=True)
-class SaveSnapshot(Change):
+class SaveSnapshot(ScriptChange):
     """Have a running member save a snapshot of its key-value store in a directory, with a checksum file."""
 
     to: str
@@ -378,7 +378,7 @@ def saved_hash(database: str) -> str:
 
 
 @dataclass(frozen=True)
-class SavePodLog(Change):
+class SavePodLog(ScriptChange):
     """Write the end of a pod's log to `etcd.log` in a new directory, with its checksum. A complete directory stays.
 
     The kubelet deletes the log within minutes once the pod is replaced.

@@ -1,7 +1,6 @@
-"""The base class of changes, and the shell snippets that they share.
+"""The base classes of changes, and the shell snippets that they share.
 
-A change is a small immutable value that runs as one script on its host. The script checks whether the change is already
-applied. If not, it acts, and waits until the check passes. So a change takes one round trip, and repeating it is harmless.
+A change is a small immutable value, and repeating it is harmless. Most changes run as one script on their host.
 """
 
 from __future__ import annotations
@@ -9,9 +8,8 @@ from __future__ import annotations
 import hashlib
 import shlex
 from abc import ABC, abstractmethod
-from contextlib import suppress
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
@@ -21,6 +19,13 @@ from requorum.parsing.etcd_log import readable_log
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.result import Result
 from requorum.remote.watch import is_watched, with_watch
+
+if TYPE_CHECKING:  # The standard library has defaults only from Python 3.13 on.
+    import typing_extensions
+
+    Access = typing_extensions.TypeVar("Access", default=Any)
+else:
+    Access = TypeVar("Access")
 
 quote = shlex.quote
 
@@ -74,8 +79,8 @@ def describe_failure(result: Result) -> str:
 
 
 @dataclass(frozen=True)
-class Change(ABC):
-    """One idempotent change on one host. Subclasses implement `describe`, `test` and `act`."""
+class Change(ABC, Generic[Access]):
+    """One idempotent change on one host. `Access` is the kind of connection that `do` needs."""
 
     host: str
 
@@ -87,6 +92,46 @@ class Change(ABC):
     @abstractmethod
     def describe(self) -> str:
         """Return the command or diff to show in the plan and the report. Paths are quoted for a shell."""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        """Return the host's facts after the change, for `--plan`. Override this if the change affects a fact."""
+        return facts
+
+    @property
+    def seconds(self) -> float:
+        """The time that the change may take or, if it reports its progress, may go without any."""
+        return 30
+
+    @property
+    def longest_seconds(self) -> float:
+        """The limit to show to the operator; 0 for a change that may run for as long as it makes progress."""
+        return self.seconds
+
+    @property
+    def writes(self) -> str:
+        """The path of the one file that this change writes; empty for other kinds of change."""
+        return ""
+
+    @property
+    def removes(self) -> str:
+        """The path of the one file that this change removes; empty for other kinds of change."""
+        return ""
+
+    @abstractmethod
+    def do(self, shell: Access) -> bool:
+        """Apply the change. Return True if it was needed, and False if it was already applied.
+
+        Raises ChangeFailedError if it does not take effect, and any error of the connection.
+        """
+
+
+@dataclass(frozen=True)
+class ScriptChange(Change[Shell]):
+    """A change that runs as one script. Subclasses implement `describe`, `test` and `act`.
+
+    The script checks whether the change is already applied. If not, it acts, and waits until the check passes. So the
+    change takes one round trip.
+    """
 
     @abstractmethod
     def test(self) -> str:
@@ -100,15 +145,6 @@ class Change(ABC):
         change does not take effect.
         """
 
-    def after(self, facts: HostFacts) -> HostFacts:
-        """Return the host's facts after the change, for `--plan`. Override this if the change affects a fact."""
-        return facts
-
-    @property
-    def seconds(self) -> float:
-        """The time that the change may take or, if it reports its progress, may go without any."""
-        return 30
-
     @property
     def script_seconds(self) -> float:
         """The deadline of the whole script, which leaves it time to report a timeout itself."""
@@ -116,21 +152,7 @@ class Change(ABC):
 
     @property
     def longest_seconds(self) -> float:
-        """The limit to show to the operator; 0 for a change that may run for as long as it makes progress."""
-        with suppress(NotImplementedError):  # a change with its own `do` needs no script
-            if is_watched(self.act()):
-                return 0
-        return self.seconds
-
-    @property
-    def writes(self) -> str:
-        """The path of the one file that this change writes; empty for other kinds of change."""
-        return ""
-
-    @property
-    def removes(self) -> str:
-        """The path of the one file that this change removes; empty for other kinds of change."""
-        return ""
+        return 0 if is_watched(self.act()) else self.seconds
 
     def script(self) -> str:
         body = f"""#: the change: check, apply if needed, wait until it is in effect
@@ -158,10 +180,6 @@ echo {quote(_DONE)}
         return f"{title}\n{with_watch(rest)}"
 
     def do(self, shell: Shell) -> bool:
-        """Apply the change. Return True if it was needed, and False if it was already applied.
-
-        Raises ChangeFailedError if it does not take effect, and any error of the connection.
-        """
         return self._run_script(shell, is_exclusive=True)
 
     def _run_script(self, shell: Shell, *, is_exclusive: bool) -> bool:
@@ -173,7 +191,7 @@ echo {quote(_DONE)}
         return last == _DONE
 
 
-class ClientChange(Change):
+class ClientChange(ScriptChange):
     """A change that can also be applied to a client-only host, because it concerns a client of etcd or a plain file."""
 
     def after(self, facts: Facts) -> Facts:

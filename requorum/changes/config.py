@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import Change
+from requorum.changes.base import ScriptChange
 from requorum.changes.files import atomic_write
 from requorum.etcd.config.env_file import FORCE_LINES, OWN_FORCE_LINE, PATH, SUSPENDED
 from requorum.facts.deployment.runtime import FORCE_SHELL
@@ -25,7 +25,7 @@ fi"""
 
 
 @dataclass(frozen=True)
-class SetForce(Change):
+class SetForce(ScriptChange):
     """Add Requorum's `--force-new-cluster` lines at the top of etcd.conf, or remove them.
 
     The operator's own assignment of the variable is a comment meanwhile. Nothing else changes.

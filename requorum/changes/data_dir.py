@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import BACKUP_GLOB, LABELLED, Change, quote
+from requorum.changes.base import BACKUP_GLOB, LABELLED, ScriptChange, quote
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.machine.system import BACKUP_PREFIX
@@ -62,7 +62,7 @@ location. So an interrupted move is resumed, in either direction, and is never m
 
 
 @dataclass(frozen=True)
-class CreateDataDir(Change):
+class CreateDataDir(ScriptChange):
     """Create a missing data directory for etcd's user, who may not be allowed to do that."""
 
     path: str
@@ -88,7 +88,7 @@ sync "$(dirname "$path")\""""
 
 
 @dataclass(frozen=True)
-class GiveDirectory(Change):
+class GiveDirectory(ScriptChange):
     """Make etcd's user the owner of a directory, such as the root of a new disk. A missing directory is created."""
 
     path: str
@@ -116,7 +116,7 @@ chown -- {quote(self.owner)} "$path" && sync "$path\""""
 
 
 @dataclass(frozen=True)
-class MoveAside(Change):
+class MoveAside(ScriptChange):
     """Move the contents of a data directory into a subdirectory, except for backups and `lost+found`.
 
     Each pass gets its own directory (1, 2, …), because a failed start of a new member may have created files again.
@@ -153,7 +153,7 @@ sync {data_dir}"""
 
 
 @dataclass(frozen=True)
-class MoveBack(Change):
+class MoveBack(ScriptChange):
     """Undo `MoveAside` by restoring its first pass, which is the original data. Fails while etcd is running."""
 
     data_dir: str

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO, Protocol, cast
 
 from requorum.changes.archive import ArchiveWriter, find_fault
-from requorum.changes.base import Change, ChangeFailedError, Shell, quote
+from requorum.changes.base import ChangeFailedError, ScriptChange, Shell, quote
 from requorum.parsing.backup_names import SUMS
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
@@ -41,7 +41,7 @@ class _SlowLinkError(Exception):
 
 
 @dataclass(frozen=True)
-class FetchTree(Change):
+class FetchTree(ScriptChange):
     """Fetch a copied directory as one archive, and verify it against the checksums that the host wrote.
 
     A large directory is compressed only if the link turns out to be slower than gzip.

@@ -11,7 +11,7 @@ from difflib import SequenceMatcher
 from itertools import accumulate
 from typing import ClassVar
 
-from requorum.changes.base import LABELLED, UNFINISHED, Change, ClientChange, atomic_copy, new_file, quote
+from requorum.changes.base import LABELLED, UNFINISHED, ClientChange, ScriptChange, atomic_copy, new_file, quote
 from requorum.etcd.config.traced import Span, join
 from requorum.facts import marker
 from requorum.facts.client_host import Facts, with_clients
@@ -228,7 +228,7 @@ def _bytes(text: str) -> bytes:
 
 
 @dataclass(frozen=True)
-class AssembleFile(Change):
+class AssembleFile(ScriptChange):
     """Write a file atomically from new text and byte ranges of other files, which are neither sent nor recorded."""
 
     path: str
@@ -294,7 +294,7 @@ chown --reference="$like" "$new" && chmod --reference="$like" "$new" &&
 
 
 @dataclass(frozen=True)
-class RestoreFile(Change):
+class RestoreFile(ScriptChange):
     """Restore a file's content, owner and mode from a backup. It keeps its current SELinux label."""
 
     path: str

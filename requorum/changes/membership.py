@@ -6,14 +6,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import NAMES
 from requorum.facts.state.api import Member
 
 
 @dataclass(frozen=True)
-class MemberChange(Change):
+class MemberChange(ScriptChange):
     """A change to the entry of one member. `host` is the running member on which etcdctl is called."""
 
     name: str
@@ -136,7 +136,7 @@ class RemoveMember(MemberChange):
 
 
 @dataclass(frozen=True)
-class HandOverLeadership(Change):
+class HandOverLeadership(ScriptChange):
     """Make another member the leader, if the member on `host` is. Only the leader accepts this request."""
 
     own_id: int
@@ -155,7 +155,7 @@ class HandOverLeadership(Change):
 
 
 @dataclass(frozen=True)
-class DisarmCorrupt(Change):
+class DisarmCorrupt(ScriptChange):
     """Disarm CORRUPT. The alarm outlasts the member that it names, and etcd refuses writes until then.
 
     etcdctl clears NOSPACE with it. Space cannot be freed first, because CORRUPT also refuses a compaction.
@@ -192,7 +192,7 @@ class UpdatePeerUrls(MemberChange):
 
 
 @dataclass(frozen=True)
-class DisarmNoSpace(Change):
+class DisarmNoSpace(ScriptChange):
     """Disarm NOSPACE. Until then etcd refuses writes, even with a larger quota.
 
     `alarm disarm` clears every alarm, so this change fails if CORRUPT is raised too.

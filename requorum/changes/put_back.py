@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from dataclasses import dataclass
 
-from requorum.changes.base import LABELLED, Change, quote
+from requorum.changes.base import LABELLED, ScriptChange, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
 from requorum.facts.machine.process import IS_RUNNING
 
@@ -32,7 +32,7 @@ exchange() {{  # The WAL leaves first and arrives last, newest segment first, so
 
 
 @dataclass(frozen=True)
-class _PutBack(Change):
+class _PutBack(ScriptChange):
     data_dir: str
     wal_dir: str
     aside: str

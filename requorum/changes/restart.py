@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, field, replace
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.changes.service import api_from_data, started
 from requorum.changes.start_log import WATCH_LOG
 from requorum.facts.host import HostFacts
@@ -20,7 +20,7 @@ _GONE_SECONDS = 8
 
 
 @dataclass(frozen=True)
-class GiveData(Change):
+class GiveData(ScriptChange):
     """Let etcd's user own, read and write everything in some directories. Symlinks inside them are not followed."""
 
     paths: tuple[str, ...]
@@ -50,7 +50,7 @@ chmod -R u+rwX {paths} && chown -R -- {quote(self.owner)} {paths} && sync {paths
 
 
 @dataclass(frozen=True)
-class KillHung(Change):
+class KillHung(ScriptChange):
     """Kill a hung etcd, which would ignore SIGTERM. One that responds again is left to the ordinary stop."""
 
     pid: int
@@ -79,7 +79,7 @@ timeout 10 {self.thaw or "true"} &> /dev/null || true"""
 
 
 @dataclass(frozen=True)
-class AwaitMember(Change):
+class AwaitMember(ScriptChange):
     """Wait for an etcd that has been started. If it exits, fail early with the reason from its service log."""
 
     serves: bool

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import ClassVar
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.image_pulls import WITHOUT_PULLS
 from requorum.changes.start_log import WATCH_LOG
@@ -100,11 +100,11 @@ class StallRestart:
     """
 
     snap_dir: str
-    stop: tuple[Change, ...]
+    stop: tuple[ScriptChange, ...]
 
 
 @dataclass(frozen=True)
-class Start(Change):
+class Start(ScriptChange):
     """A change that starts etcd and waits for it. The wait goes on while a joiner is receiving the database."""
 
     receives_in: str = field(default="", kw_only=True, compare=False, repr=False)
@@ -127,7 +127,7 @@ class Start(Change):
         return super().script_seconds + sum(change.seconds for change in self._restart)
 
     @property
-    def _restart(self) -> tuple[Change, ...]:
+    def _restart(self) -> tuple[ScriptChange, ...]:
         return (*self.if_stalled.stop, replace(self, if_stalled=None)) if self.if_stalled else ()
 
     def exit_if_stalled(self, has_failed: str = "false") -> str:
@@ -175,7 +175,7 @@ is_receiving() {{
 
 
 @dataclass(frozen=True)
-class ReloadUnits(Change):
+class ReloadUnits(ScriptChange):
     """Reload systemd until it lists a drop-in, or no longer lists it.
 
     NeedDaemonReload is not enough: systemd 252 reports `no` for a drop-in in a newly created directory.
@@ -203,7 +203,7 @@ shown=" ${{shown//[=$'\\n']/ }} "
 
 
 @dataclass(frozen=True)
-class StopEtcd(Change):
+class StopEtcd(ScriptChange):
     """Stop etcd's unit and wait until no etcd process is left.
 
     A member that was leader when its peers lost power does not exit by itself. Before 3.6, etcd waits without a timeout for
@@ -340,7 +340,7 @@ left=$(ls -d {ENVIRONMENT} {runtime.force} {runtime.guard} {runtime.fence} 2>/de
 
 
 @dataclass(frozen=True)
-class RunEtcd(Change):
+class RunEtcd(ScriptChange):
     """Start etcd's unit and wait only until its process runs. Without a quorum it never becomes ready."""
 
     unit: str = SERVICE
@@ -361,7 +361,7 @@ etcd_lives"""
 
 
 @dataclass(frozen=True)
-class EnableEtcd(Change):
+class EnableEtcd(ScriptChange):
     """Enable the unit that runs etcd at boot. For a static pod, that is the node service."""
 
     unit: str = SERVICE
@@ -380,7 +380,7 @@ class EnableEtcd(Change):
 
 
 @dataclass(frozen=True)
-class DisableEtcd(Change):
+class DisableEtcd(ScriptChange):
     """Undo `EnableEtcd`."""
 
     unit: str = SERVICE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.changes.files import EditFile, WriteFile
 from requorum.facts.client_host import Facts
 from requorum.facts.deployment import config_files
@@ -44,7 +44,7 @@ umask 022  # for a new drop-in directory
 
 
 @dataclass(frozen=True)
-class ReloadSettings(Change):
+class ReloadSettings(ScriptChange):
     """Reload systemd, so that etcd's next start uses the edited unit. This restarts nothing.
 
     It reloads every time, because systemd cannot tell whether that is needed. NeedDaemonReload misses a restored file,
@@ -67,7 +67,7 @@ holds || {{ systemctl show {quote(self.unit)} -p LoadState -p LoadError >&2; ret
 
 
 @dataclass(frozen=True)
-class UnsetManagerVariable(Change):
+class UnsetManagerVariable(ScriptChange):
     """Remove a variable that systemd passes to every unit."""
 
     variable: str

@@ -6,8 +6,8 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.changes import sandbox
-from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, describe_failure, quote
+from requorum.changes import ScriptChange, sandbox
+from requorum.changes.base import LABELLED, ChangeFailedError, Shell, describe_failure, quote
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
@@ -60,7 +60,7 @@ class Append:
 
 
 @dataclass(frozen=True)
-class CommitWal(Change):
+class CommitWal(ScriptChange):
     """Append a record to the WAL of a stopped member, by replacing the segment atomically.
 
     Until etcd runs again, the original segment can be restored. It must be restored before the old cluster restarts: the record
@@ -124,7 +124,7 @@ stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside
 
 
 @dataclass(frozen=True)
-class VerifyOnCopy(Change):
+class VerifyOnCopy(ScriptChange):
     """Start a sandbox etcd on a copy of the data with the record appended, and compare its keys with a prediction."""
 
     data_dir: str
@@ -230,7 +230,7 @@ done"""
 
 
 @dataclass(frozen=True)
-class RestoreWal(Change):
+class RestoreWal(ScriptChange):
     """Restore the WAL segments of a stopped member to their state before `CommitWal`."""
 
     wal_dir: str

@@ -30,7 +30,7 @@ from requorum.runtimes.registry import runtime_of
 
 def stop(facts: HostFacts) -> list[Change]:
     """Stop etcd cleanly, so that it writes its commit index."""
-    return runtime_of(facts).stop(facts)
+    return list(runtime_of(facts).stop(facts))
 
 
 def stop_failing_pod(facts: HostFacts) -> list[Change]:

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Sequence
 from typing import Protocol
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.backup import snapshot_cleanup
 from requorum.changes.restart import KillHung
 from requorum.etcd.config.env_file import FORCE_LINES, with_force
@@ -29,7 +29,7 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
     an image. mypy reports a method without a default that an implementation lacks.
     """
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         """Stop etcd cleanly and wait until no etcd process is left."""
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
@@ -65,11 +65,11 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         """Tell a joiner about the cluster of `through`, if `initial-cluster` cannot do that."""
         return []
 
-    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
+    def keep_alive_during(self, facts: HostFacts, change: ScriptChange) -> ScriptChange:
         """Keep health checks from killing etcd during a change in which it answers no request."""
         return change
 
-    def extract_tools(self, facts: HostFacts) -> Change | None:
+    def extract_tools(self, facts: HostFacts) -> ScriptChange | None:
         """Make etcd's programs available on the host while etcd is stopped; None if they always are."""
         return ExtractTools(facts.name, facts.image)
 
@@ -106,7 +106,7 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         return self.container_user(facts)[0] if disk is not None and disk.owner == 0 else ""
 
 
-def kill_if_hung(facts: HostFacts, *thaw: str) -> list[Change]:
+def kill_if_hung(facts: HostFacts, *thaw: str) -> list[ScriptChange]:
     """Return what has to precede the stop of a hung etcd. `thaw` are the words of `KillHung.thaw`."""
     process = facts.hung_process
     return [KillHung(facts.name, process.pid, process.started, shlex.join(thaw))] if process else []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.config import SetForce
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.image_pulls import PULL_COMMAND, PULL_OPTION
@@ -52,7 +52,7 @@ class Container(UnitRuntime):
     def run(self, facts: HostFacts) -> list[Change]:
         return [RunEtcd(facts.name, facts.unit.runtime.unit, keeps_image=True)]
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         runtime, engine, name = facts.unit.runtime, _engine(facts), _restarted_container(facts)
         stop = StopEtcd(facts.name, unit=runtime.unit, container=runtime.container, engine=engine)
         disable = DisablePodmanRestarts if engine == "podman" else DisableRestarts
@@ -70,7 +70,7 @@ class Container(UnitRuntime):
         service = source.resolve(facts.conf.texts).service
         return any(service.directives(name, "Install") for name in ("WantedBy", "RequiredBy", "UpheldBy"))
 
-    def extract_tools(self, facts: HostFacts) -> Change | None:
+    def extract_tools(self, facts: HostFacts) -> ScriptChange | None:
         return ExtractTools(facts.name, facts.image, _engine(facts))
 
     def program_advice(self, facts: HostFacts) -> ProgramAdvice:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.facts.containers.docker import START_ALONE
 
 IS_DORMANT = "{ systemctl is-active -q docker.socket && ! systemctl is-active -q docker.service; } 2> /dev/null"
@@ -22,7 +22,7 @@ UPDATE_POLICY = """update_policy() {
 
 
 @dataclass(frozen=True)
-class DisableRestarts(Change):
+class DisableRestarts(ScriptChange):
     """Remove a container's restart policy and stop it. Otherwise Docker starts it at boot, in spite of the unit's fence.
 
     Nothing needs to be undone: each start of the unit creates a new container, with the policy. Podman has no daemon.
@@ -56,7 +56,7 @@ esac"""
 
 
 @dataclass(frozen=True)
-class DisablePodmanRestarts(Change):
+class DisablePodmanRestarts(ScriptChange):
     """Remove a stopped container's restart policy. Old versions of Podman cannot, so the container is removed there.
 
     Otherwise podman-restart.service starts a fenced etcd at boot. The volumes stay.

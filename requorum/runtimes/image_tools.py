@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from requorum.bundle import shell_script
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.facts.containers.docker import START_ALONE
 from requorum.facts.deployment.image_files import IMAGE_FILES
 from requorum.facts.deployment.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
@@ -28,7 +28,7 @@ NO_PLACE_ADVICE = (
 
 
 @dataclass(frozen=True)
-class ExtractTools(Change):
+class ExtractTools(ScriptChange):
     """Copy an image's etcd and etcdctl to its host, from the running container or else through the container engine.
 
     They are used to read the backup of a stopped member and to try its WAL on a copy. On a host without data they reveal the
@@ -126,7 +126,7 @@ echo {quote(self.image)} > {TOOLS_IMAGE}.part && sync {TOOLS_IMAGE}.part && mv -
 
 
 @dataclass(frozen=True)
-class RemoveTools(Change):
+class RemoveTools(ScriptChange):
     def describe(self) -> str:
         return f"rm -r {TOOLS}"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.service import StartEtcd
 from requorum.facts.deployment.discovery_errors import advise_commands
 from requorum.facts.deployment.runtime import CONTAINER, MANIFEST
@@ -35,7 +35,7 @@ class Systemd(UnitRuntime):
         poll = launch is not None and not launch.service_type.startswith("notify")
         return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=poll)]
 
-    def extract_tools(self, facts: HostFacts) -> Change | None:
+    def extract_tools(self, facts: HostFacts) -> ScriptChange | None:
         return None
 
     def remove_tools(self, facts: HostFacts) -> list[Change]:

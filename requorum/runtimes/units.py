@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.files import AssembleFile, RemoveFile, WriteFile
 from requorum.changes.service import EnableEtcd, ReloadUnits, RunEtcd, StopEtcd
 from requorum.diagnosis.preflight.capacity import has_large_database
@@ -46,7 +46,7 @@ class UnitRuntime(Runtime):
     def definition_files(self, facts: HostFacts) -> tuple[str, ...]:
         return facts.unit.fragment, *facts.unit.drop_ins, *facts.unit.environment_files
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         runtime = facts.unit.runtime
         kill = kill_if_hung(facts, "systemctl", "thaw", runtime.unit)
         return [*kill, StopEtcd(facts.name, unit=runtime.unit, container=runtime.container)]

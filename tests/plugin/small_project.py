@@ -120,7 +120,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.changes import Change, ChangeFailedError
+from requorum.changes import ScriptChange, ChangeFailedError
 from requorum.remote import ConnectionLostError
 from requorum.api import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
 
@@ -129,7 +129,7 @@ FAULTS = json.loads(os.environ.get("FAULTS", "{}"))
 
 
 @dataclass(frozen=True)
-class Touch(Change):
+class Touch(ScriptChange):
     number: int
     fault: str
 

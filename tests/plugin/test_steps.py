@@ -13,7 +13,7 @@ import pytest
 
 from requorum.api import Problem, action, note, note_each, postcondition, precondition
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
-from requorum.changes import Change
+from requorum.changes import ScriptChange
 from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
@@ -30,7 +30,7 @@ LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) 
 # The phases, without pytest
 
 
-class Touch(Change):
+class Touch(ScriptChange):
     """A change that only counts how often it is applied."""
 
     applied = 0

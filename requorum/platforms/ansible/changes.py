@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar
 
-from requorum.changes.base import UNFINISHED, Change, quote
+from requorum.changes.base import UNFINISHED, ScriptChange, quote
 from requorum.changes.files import WriteFile
 from requorum.parsing.secrets import redact_ini_inventory
 from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
@@ -25,7 +25,7 @@ class EditLocalFile(WriteFile):
 
 
 @dataclass(frozen=True)
-class RemoveUnfinishedLocalFile(Change):
+class RemoveUnfinishedLocalFile(ScriptChange):
     """Remove the temporary file of an interrupted `EditLocalFile`, which may contain secrets."""
 
     path: str
@@ -56,7 +56,7 @@ class WriteLocalCopy(WriteFile):
 
 
 @dataclass(frozen=True)
-class CopyLocalFile(Change):
+class CopyLocalFile(ScriptChange):
     """Copy a file with its owner and mode. Fails unless the copy has the checksum `sha256`."""
 
     source: str

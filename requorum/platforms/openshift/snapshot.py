@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.changes.backup import SaveSnapshot
-from requorum.changes.base import Change, quote
+from requorum.changes.base import ScriptChange, quote
 from requorum.platforms.openshift.config import KUBECONFIG
 from requorum.progress import seconds_for
 
@@ -67,7 +67,7 @@ by_oc() {{
 
 
 @dataclass(frozen=True)
-class RemoveSnapshotByOc(Change):
+class RemoveSnapshotByOc(ScriptChange):
     """Remove the file that an interrupted `SaveSnapshotByOc` leaves in the data directory. It is as large as the database.
 
     A resumed run does not always overwrite it, because it saves the snapshot on whichever host is the leader by then.

@@ -13,8 +13,8 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.changes import sandbox
-from requorum.changes.base import Change, Shell, describe_failure, quote
+from requorum.changes import ScriptChange, sandbox
+from requorum.changes.base import Shell, describe_failure, quote
 from requorum.changes.service import api_from_data
 from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
 from requorum.etcd.storage.errors import DataError
@@ -57,7 +57,7 @@ class Force:
 
 
 @dataclass(frozen=True)
-class StageBump(Change):
+class StageBump(ScriptChange):
     """Copy the data to the staging directory, write the new revision into the copy, and start a sandbox etcd on it."""
 
     snap_dir: str

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import LABELLED, UNFINISHED, Change, new_file, quote
+from requorum.changes.base import LABELLED, UNFINISHED, ScriptChange, new_file, quote
 from requorum.facts.host import HostFacts
 from requorum.facts.pki import ca
 from requorum.facts.pki.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
@@ -49,7 +49,7 @@ def _describe_subject(common_name: str, names: tuple[str, ...]) -> str:
 
 
 @dataclass(frozen=True)
-class MakeRequest(Change):
+class MakeRequest(ScriptChange):
     """Create a private key and a signing request. Only root can read the key and its directory."""
 
     kind: str
@@ -93,7 +93,7 @@ sync {new}.key {new}.csr {new}.cnf && mv -fT {new}.key {at}.key && mv -fT {new}.
 
 
 @dataclass(frozen=True)
-class SignRequest(Change):
+class SignRequest(ScriptChange):
     """Have the CA sign a request once, using its openssl.cnf, and record it in the CA's database.
 
     A serial number is never reused. openssl replaces each of its files with two renames; if it was killed between them, this
@@ -159,7 +159,7 @@ cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {
 
 
 @dataclass(frozen=True)
-class SignWithKey(Change):
+class SignWithKey(ScriptChange):
     """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change.
 
     `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate before release 3.4.
@@ -209,7 +209,7 @@ return $code"""
 
 
 @dataclass(frozen=True)
-class InstallCertificates(Change):
+class InstallCertificates(ScriptChange):
     """Verify all certificates, then install them with their keys and the CA's certificate.
 
     Each file is replaced atomically, but not the set. After a kill, repeating the change installs the rest. Meanwhile a
@@ -275,7 +275,7 @@ touch {PLACED} && sync {FOLDER}"""
 
 
 @dataclass(frozen=True)
-class RestoreCertificates(Change):
+class RestoreCertificates(ScriptChange):
     """Undo `InstallCertificates`: restore the replaced files, and remove the added ones unless they were changed since."""
 
     aside: str
@@ -305,7 +305,7 @@ rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACED} && sync {FOLDER
 
 
 @dataclass(frozen=True)
-class RemoveCertificateRequests(Change):
+class RemoveCertificateRequests(ScriptChange):
     """Remove the directory of the signing requests, which contains a second copy of the keys."""
 
     def describe(self) -> str:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from requorum.changes.base import Change
+from requorum.changes.base import ScriptChange
 
 _COMPACT = """compact() {  # returns once this member has removed the records, even those of an earlier compaction
   local output
@@ -17,7 +17,7 @@ _COMPACT = """compact() {  # returns once this member has removed the records, e
 
 
 @dataclass(frozen=True)
-class _Maintenance(Change):
+class _Maintenance(ScriptChange):
     patience: int = field(repr=False)
     """The seconds that each request may take."""
 

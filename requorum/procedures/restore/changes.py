@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import LABELLED, Change, quote
+from requorum.changes.base import LABELLED, ScriptChange, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
 from requorum.changes.sandbox_restore import define_restore
 from requorum.etcd.bump import restore_flags
@@ -55,7 +55,7 @@ find "$part" -exec {SYNC_PROGRAM} {{}} + && mv -T "$part" "$staged" && sync "$da
 
 
 @dataclass(frozen=True)
-class StageRestore(Change):
+class StageRestore(ScriptChange):
     """Run `snapshot restore` into the staging directory, and give the result etcd's owner, mode and SELinux label.
 
     The member's data is not touched. Data that was staged with other arguments is replaced. The WAL is always written
@@ -117,7 +117,7 @@ database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options
 
 
 @dataclass(frozen=True)
-class InstallRestored(Change):
+class InstallRestored(ScriptChange):
     """Move the staged data into a data directory that `MoveAside` has emptied. Fails while etcd is running.
 
     Do not repeat `MoveAside` once the stage is `INSTALLED`: it would move the restored data.
@@ -167,7 +167,7 @@ sync "$wal" && rmdir "$data/member/wal" && sync "$data/member\""""
 
 
 @dataclass(frozen=True)
-class CommitRestore(Change):
+class CommitRestore(ScriptChange):
     """Record that etcd may start on the restored data.
 
     After this, the restore cannot be rolled back.
@@ -196,7 +196,7 @@ if [ -d "$installed" ]; then mv -T "$installed" "$started"; else mkdir "$started
 
 
 @dataclass(frozen=True)
-class RemoveStaging(Change):
+class RemoveStaging(ScriptChange):
     """Remove the staging directory of a finished restore."""
 
     staging: str
@@ -252,7 +252,7 @@ sync "$data" && rm -rf "$part\""""
 
 
 @dataclass(frozen=True)
-class DisarmStoredAlarms(Change):
+class DisarmStoredAlarms(ScriptChange):
     """Disarm the alarms that the snapshot contains. They name members of the old cluster, yet block the new one."""
 
     def describe(self) -> str:

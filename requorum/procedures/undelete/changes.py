@@ -8,10 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import cast
 
 from requorum import progress
-from requorum.changes.base import Change, ChangeFailedError, Shell
+from requorum.changes.base import Change, ChangeFailedError
 from requorum.facts.state.transactions import Pair, create, find_ended_leases, find_existing
 from requorum.remote import Remote
 
@@ -27,7 +26,7 @@ _TRIP_BATCHES, _TRIP_BYTES = 128, 8 << 20
 
 
 @dataclass(frozen=True)
-class CreateKeys(Change):
+class CreateKeys(Change[Remote]):
     """Write those of the keys that do not exist, in order."""
 
     subject: str
@@ -38,18 +37,12 @@ class CreateKeys(Change):
     def describe(self) -> str:
         return f"etcdctl txn: create the missing keys of {self.subject}"
 
-    def test(self) -> str:
-        raise NotImplementedError
-
-    def act(self) -> str:
-        raise NotImplementedError
-
     @property
     def longest_seconds(self) -> float:
         return 0
 
-    def do(self, shell: Shell) -> bool:
-        remote, pending = cast(Remote, shell), self.pairs
+    def do(self, remote: Remote) -> bool:
+        pending = self.pairs
         operations, size, window = _OPERATIONS, _REQUEST_BYTES, _TRIP_BATCHES
         with progress.task("Write the keys", self.host, total=len(pending), unit="keys") as task:
             while pending := [one for one in pending if one.key not in self.outcomes]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes import sandbox
-from requorum.changes.base import Change, quote
+from requorum.changes import ScriptChange, sandbox
+from requorum.changes.base import quote
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.facts.state.v2_api import CTL2, DENIED
 from requorum.parsing.backup_names import SUMS
@@ -90,7 +90,7 @@ etcdctl_backup() {
 
 
 @dataclass(frozen=True)
-class BackUpV2(Change):
+class BackUpV2(ScriptChange):
     """Start a sandbox etcd on a copy of the data, list its v2 keys, and run `etcdctl backup` on the sandbox's data.
 
     `etcdctl backup` is never given the member's own WAL. Up to 3.4 it drops the v3 entries and subtracts their number from

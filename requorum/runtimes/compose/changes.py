@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import yaml
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import Change, ScriptChange, quote
 from requorum.changes.files import AssembleFile, WriteFile, atomic_write
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.changes.start_log import FAILURES, WATCH_LOG
@@ -100,7 +100,7 @@ wait $stopping"""
 
 
 @dataclass(frozen=True)
-class FenceService(Change):
+class FenceService(ScriptChange):
     """Save the container's restart policy in the fence file, and then take the policy away."""
 
     container: str
@@ -126,7 +126,7 @@ for id in $(service_ids); do sync "$(docker_root)/containers/$id" 2>/dev/null ||
 
 
 @dataclass(frozen=True)
-class UnfenceService(Change):
+class UnfenceService(ScriptChange):
     """Undo `FenceService`. A forced container never gets a restart policy."""
 
     container: str
@@ -158,7 +158,7 @@ class WriteForce(WriteFile):
 
 
 @dataclass(frozen=True)
-class RemoveForce(Change):
+class RemoveForce(ScriptChange):
     """Undo `WriteForce`. A forced container that is stopped can then never start again, so an ordinary one replaces it."""
 
     project: Project

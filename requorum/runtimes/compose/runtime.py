@@ -6,7 +6,7 @@ import shlex
 from dataclasses import dataclass
 from typing import cast
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.backup import SavePodLog
 from requorum.changes.service import EnableEtcd
 from requorum.diagnosis.preflight.start_failures import lacks_usable_data
@@ -54,7 +54,7 @@ class Compose(Runtime):
     env_dialect = Dialect.DOCKER
     has_own_unit = False
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         container = facts.unit.runtime.container
         return [*kill_if_hung(facts, "docker", "unpause", container), StopService(facts.name, container=container)]
 

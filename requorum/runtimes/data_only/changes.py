@@ -12,7 +12,7 @@ import shlex
 from dataclasses import dataclass, field
 
 from requorum.bundle import shell_script
-from requorum.changes.base import LABELLED, Change, quote
+from requorum.changes.base import LABELLED, ScriptChange, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.changes.start_log import WATCH_LOG
@@ -29,7 +29,7 @@ _SEGMENT_BYTES = 64_000_000
 
 
 @dataclass(frozen=True)
-class PlaceFence(Change):
+class PlaceFence(ScriptChange):
     path: str
 
     def describe(self) -> str:
@@ -46,7 +46,7 @@ class PlaceFence(Change):
 
 
 @dataclass(frozen=True)
-class RemoveFence(Change):
+class RemoveFence(ScriptChange):
     path: str
 
     def describe(self) -> str:
@@ -116,7 +116,7 @@ done"""
 
 
 @dataclass(frozen=True)
-class WriteFirstWal(Change):
+class WriteFirstWal(ScriptChange):
     """Give a fenced joiner a WAL that has only its IDs. With a WAL, etcd ignores its bootstrap settings."""
 
     data_dir: str

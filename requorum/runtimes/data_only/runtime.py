@@ -6,7 +6,7 @@ import shlex
 from dataclasses import dataclass
 from typing import cast
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.data_dir import CreateDataDir
 from requorum.changes.files import RemoveFile, WriteFile
 from requorum.changes.service import EnableEtcd
@@ -35,12 +35,12 @@ class DataOnly(Runtime):
     has_own_unit = False
     edits_settings = False
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         """Every stop is fenced, because a supervisor may start etcd again at once."""
         launcher = _launcher(facts)
         if launcher.is_lost_on_stop:
             raise MissingFactError(facts.name, "a container that outlasts a stop", "one that has --rm")
-        changes: list[Change] = []
+        changes: list[ScriptChange] = []
         if not facts.machine.data_exists:
             changes.append(CreateDataDir(facts.name, facts.conf.data_dir, self.owner(facts) or "root"))
         thaw = (launcher.engine, "unpause", facts.unit.runtime.container) if launcher.engine else ()
@@ -161,7 +161,7 @@ class DataOnlyProgram(DataOnly):
     needs_container_engine = False
     unknown_version_reason = ""
 
-    def extract_tools(self, facts: HostFacts) -> Change | None:
+    def extract_tools(self, facts: HostFacts) -> ScriptChange | None:
         return None
 
     def remove_tools(self, facts: HostFacts) -> list[Change]:
@@ -180,7 +180,7 @@ class DataOnlyProgram(DataOnly):
 
 @dataclass(frozen=True)
 class DataOnlyContainer(DataOnly):
-    def extract_tools(self, facts: HostFacts) -> Change | None:
+    def extract_tools(self, facts: HostFacts) -> ScriptChange | None:
         return ExtractTools(facts.name, facts.image, _launcher(facts).engine or "docker")
 
     def remove_tools(self, facts: HostFacts) -> list[Change]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from requorum.changes.base import Change, atomic_copy, quote
+from requorum.changes.base import ScriptChange, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start, started
@@ -92,7 +92,7 @@ def _require_node_service(node: str) -> str:
 
 
 @dataclass(frozen=True)
-class ParkManifest(Change):
+class ParkManifest(ScriptChange):
     """Stop etcd by moving its manifest out of the manifest directory, and wait until no process is left.
 
     A reboot does not bring etcd back.
@@ -199,7 +199,7 @@ done{force_only_once(self.host) if self.serves else ""}"""
 
 
 @dataclass(frozen=True)
-class SaveManifest(Change):
+class SaveManifest(ScriptChange):
     """Save the original manifest, with owner and mode, until its liveness probe is restored.
 
     Only a manifest with the surveyed checksum is saved. That replaces a stale copy from an earlier recovery, and prevents an
@@ -241,7 +241,7 @@ class EditManifest(EditFile):
 
 
 @dataclass(frozen=True)
-class AwaitPod(Change):
+class AwaitPod(ScriptChange):
     """Wait until the node service has restarted the pod after an edit: the old process is gone and another is running."""
 
     pid: int

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.backup import SavePodLog
 from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
@@ -42,7 +42,7 @@ class KubeadmPod(StaticPod):
     forces_by_flag = True
     removes_probe = False
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         return [*kill_if_hung(facts), _stop(facts, KUBEADM.parked)]
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
@@ -73,7 +73,7 @@ class KubeadmPod(StaticPod):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
 
-    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
+    def keep_alive_during(self, facts: HostFacts, change: ScriptChange) -> ScriptChange:
         tolerated = facts.unit.pod.manifest.liveness_seconds if facts.unit.pod else 0
         return KeepPodAlive(facts.name, facts.unit.runtime.unit, change, tolerated) if tolerated else change
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes.base import Change, quote
+from requorum.changes.base import Change, ScriptChange, quote
 from requorum.changes.config import SetForce
 from requorum.changes.files import atomic_write
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
@@ -130,7 +130,7 @@ await_forced_start() {{
 
 
 @dataclass(frozen=True)
-class StopPod(Change):
+class StopPod(ScriptChange):
     """Move the manifest out of the manifest directory, end etcd, and restart the kubelet so that it forgets the pod.
 
     Otherwise a start that the kubelet had already begun could bring etcd back. A stopped kubelet stays stopped.
@@ -185,7 +185,7 @@ done"""
 
 
 @dataclass(frozen=True)
-class ReturnManifest(Change):
+class ReturnManifest(ScriptChange):
     """Stop the kubelet and move the manifest back, so that etcd starts only when the operator starts the kubelet."""
 
     node: str
@@ -259,14 +259,14 @@ move_manifest {_HOME}"""
 
 
 @dataclass(frozen=True)
-class KeepPodAlive(Change):
+class KeepPodAlive(ScriptChange):
     """Apply a change that blocks etcd, and restart the kubelet each time before its liveness probe would kill etcd.
 
     A change that ends sooner causes no restart. The kubelet is never left stopped, however the script ends.
     """
 
     node: str
-    change: Change
+    change: ScriptChange
     tolerated: int
     """How many seconds of failures the probe tolerates."""
 

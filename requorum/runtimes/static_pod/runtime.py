@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.config import SetForce
 from requorum.changes.service import EnableEtcd
 from requorum.facts.deployment.runtime import ASIDE, ASIDE_DIRECTORY
@@ -44,7 +44,7 @@ class StaticPod(Runtime):
     stop_is_fence = True
     removes_probe = True
 
-    def stop(self, facts: HostFacts) -> list[Change]:
+    def stop(self, facts: HostFacts) -> list[ScriptChange]:
         return [*kill_if_hung(facts), ParkManifest(facts.name, facts.unit.runtime.unit)]
 
     def fence(self, facts: HostFacts) -> list[Change]:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import cast
 
-from requorum.changes.base import Change, ChangeFailedError, Shell
+from requorum.changes.base import Change, ChangeFailedError
 from requorum.diagnosis.wording import lines
 from requorum.remote import RemoteError
 from requorum.remote.errors import ConnectionLostError, LastingError
@@ -19,7 +18,7 @@ from requorum.statefulset.facts.objects import Workload
 
 
 @dataclass(frozen=True)
-class ClusterChange(Change):
+class ClusterChange(Change[MemberShell]):
     """A change that is made through kubectl, and only while the run has the lock."""
 
     workload: Workload = field(repr=False)
@@ -28,8 +27,8 @@ class ClusterChange(Change):
     def apply(self, session: Session) -> bool | None:
         """Make the change, or return False if it was not needed. Raises ChangeFailedError and RemoteError."""
 
-    def do(self, shell: Shell) -> bool:
-        session = cast(MemberShell, shell).session
+    def do(self, shell: MemberShell) -> bool:
+        session = shell.session
         try:
             session.lock.patch()
             return self.apply(session) is not False
@@ -37,12 +36,6 @@ class ClusterChange(Change):
             raise
         except RemoteError as error:
             raise ChangeFailedError(lines(f"Expected: {error.expected}.", error.found, error.advice)) from None
-
-    def test(self) -> str:
-        raise NotImplementedError("this change is not a script")
-
-    def act(self) -> str:
-        raise NotImplementedError("this change is not a script")
 
     @property
     def seconds(self) -> float:

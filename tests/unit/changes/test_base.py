@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import Change, ChangeFailedError
+from requorum import api
+from requorum.changes import ChangeFailedError, ScriptChange
 from requorum.changes.files import WriteFile
 from requorum.changes.service import StopEtcd
 from requorum.facts.host import HostFacts
@@ -17,7 +18,7 @@ from tests.unit.local_shell import LocalShell, Said
 
 
 @dataclass(frozen=True)
-class Touch(Change):
+class Touch(ScriptChange):
     """A change that creates a file."""
 
     path: str
@@ -98,3 +99,18 @@ def test_identity_depends_only_on_type_and_fields() -> None:
         StopEtcd(name(0)),
     }
     assert one.identity not in {other.identity for other in others}
+
+
+def test_a_site_change_of_an_earlier_release_is_still_a_script(tmp_path: Path) -> None:
+    @dataclass(frozen=True)
+    class Released(api.Change):
+        def describe(self):
+            return "touch"
+
+        def test(self):
+            return f"[ -e {tmp_path}/file ]"
+
+        def act(self):
+            return f"touch {tmp_path}/file"
+
+    assert [Released("h").do(LocalShell()) for _ in range(2)] == [True, False]
