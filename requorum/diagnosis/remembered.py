@@ -36,6 +36,21 @@ class Recalled:
     notes: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True)
+class _Record:
+    """The flags that a marker records, with the state of the hosts then and now."""
+
+    marker: Marker
+    flags: Decisions
+    seen: tuple[HostSeen, ...]
+    """The hosts, and the lost members without a host, as they were when the flags were recorded."""
+    now: dict[str, HostSeen]
+
+    @property
+    def before(self) -> dict[str, HostSeen]:
+        return {seen.host: seen for seen in self.seen}
+
+
 def record_decisions(inventory: Inventory, survey: Survey, survivor: str, markers: Sequence[Marker]) -> Decided | None:
     """Return the inventory's flags with the state that they apply to; None if this recovery has never had any."""
     decisions, replaced = inventory.decisions, _replaced(markers)
@@ -70,45 +85,132 @@ def recall_decisions(
         DecisionError: `--lost` names neither a host nor a member without one.
     """
     typed = inventory.decisions
-    if (words := set(typed.lost) - set(survey)) and reached_hosts(survey):
-        earlier = (m.decided for f in reached_hosts(survey) for m in (f.marker, f.forced_by, f.restored_by) if m)
-        valid = {name for one in earlier if one for name in Decisions.parse(one.flags).lost if name in words}
-        valid |= {name for name in words if name in once_lost or _members_named(name, inventory, survey)}
-        resolve_decisions(inventory, typed, valid | {name_for_flag(m, survey) for m in _hostless(inventory, survey)})
+    _check_lost_names(inventory, survey, once_lost)
     if not any(marker.decided for marker in markers):
         return Recalled(typed)
-    own = [f.marker for f in reached_hosts(survey) if f.marker and f.marker in markers and f.marker.survivor == f.name]
-    marker = (own or markers)[0]
+
+    record = _read_record(inventory, survey, markers)
+    remembered = _recall_lost_hosts(record) | _recall_lost_members(record, inventory, survey)
+    notes: list[str] = []
+    # A restore does not resume an ordinary recovery, or the reverse. Only `--lost` carries over between them.
+    if aborts or restores == bool(record.marker.restore):
+        acceptance = _recall_accepted_loss(record, inventory, survey, aborts=aborts)
+        remembered |= _recall_choices(record, accept_loss=acceptance.decisions.accept_loss)
+        notes += acceptance.notes
+
+    pending = _drop_finished_replacements(remembered | typed, record, markers)
+    notes += pending.notes
+    if added := Decisions.parse(flag for flag in pending.decisions.flags if flag not in typed.flags):
+        notes.insert(0, f"Remembered from recovery {record.marker.recovery}: `{added}`.")
+    return Recalled(pending.decisions, tuple(notes))
+
+
+def _check_lost_names(inventory: Inventory, survey: Survey, once_lost: Sequence[str]) -> None:
+    """Refuse a mistyped `--lost`. The flag may name a member without a host, which only a reached host can confirm."""
+    names = set(inventory.decisions.lost) - set(survey)
+    if not names or not reached_hosts(survey):
+        return
+    # An earlier run may have removed the member. Its name stays valid, so that the command can be repeated.
+    lost_earlier = _find_lost_in_markers(survey) | set(once_lost)
+    valid = {name_for_flag(member, survey) for member in _hostless(inventory, survey)}
+    for name in names:
+        if name in lost_earlier or _members_named(name, inventory, survey):
+            valid.add(name)
+    resolve_decisions(inventory, inventory.decisions, valid)
+
+
+def _find_lost_in_markers(survey: Survey) -> set[str]:
+    """Return what `--lost` has named in any recovery or restore that the hosts have a record of."""
+    names: set[str] = set()
+    for facts in reached_hosts(survey):
+        for marker in (facts.marker, facts.forced_by, facts.restored_by):
+            if marker and marker.decided:
+                names.update(Decisions.parse(marker.decided.flags).lost)
+    return names
+
+
+def _read_record(inventory: Inventory, survey: Survey, markers: Sequence[Marker]) -> _Record:
+    """Return what the survivor's marker records. It has no flags unless exactly one host is marked as the survivor."""
+    on_survivors = []
+    for facts in reached_hosts(survey):
+        if facts.marker and facts.marker in markers and facts.marker.survivor == facts.name:
+            on_survivors.append(facts.marker)
+    marker = (on_survivors or markers)[0]
+    decided = Decided()
+    if len(on_survivors) == 1 and marker.decided:
+        decided = marker.decided
     now = _observe(inventory, survey, marker.survivor)
-    decided = marker.decided if len(own) == 1 and marker.decided else Decided()
-    recorded, before = Decisions.parse(decided.flags), {seen.host: seen for seen in decided.hosts}
-    kept = Decisions(lost=tuple(name for name in recorded.lost if _is_still_lost(before.get(name), now.get(name))))
-    members = {name: _members_named(name, inventory, survey) for name in recorded.lost if name not in now}
-    kept |= Decisions(lost=tuple(name for name, found in members.items() if set(found) <= set(decided.hosts)))
+    return _Record(marker, Decisions.parse(decided.flags), decided.hosts, now)
+
+
+def _recall_lost_hosts(record: _Record) -> Decisions:
+    """Keep `--lost` for the hosts that are as the operator saw them. One that has returned may have newer data."""
+    lost = []
+    for name in record.flags.lost:
+        if _is_still_lost(record.before.get(name), record.now.get(name)):
+            lost.append(name)
+    return Decisions(lost=tuple(lost))
+
+
+def _recall_lost_members(record: _Record, inventory: Inventory, survey: Survey) -> Decisions:
+    """Keep `--lost` for members without a host, unless the name now stands for a member that it did not cover."""
+    lost = []
+    for name in record.flags.lost:
+        is_host = name in record.now
+        if not is_host and set(_members_named(name, inventory, survey)) <= set(record.seen):
+            lost.append(name)
+    return Decisions(lost=tuple(lost))
+
+
+def _recall_accepted_loss(record: _Record, inventory: Inventory, survey: Survey, *, aborts: bool) -> Recalled:
+    """Keep `--accept-loss` only while the loss is the one that was accepted: the same survivor, and no more data."""
+    if not record.flags.accept_loss:
+        return Recalled(Decisions())
+    changed = []
+    if not aborts:  # An abort discards no data.
+        for name, now in record.now.items():
+            if _has_new_loss(record.before.get(name), now, record.marker, survey):
+                changed.append(name)
+    if not changed:
+        return Recalled(Decisions(accept_loss=_has_same_survivor(record, inventory)))
+    if inventory.decisions.accept_loss:  # The operator has typed it again, and needs no note.
+        return Recalled(Decisions())
+    note = f"The earlier `--accept-loss` no longer applies: the data on {', '.join(changed)} has changed."
+    return Recalled(Decisions(), (note,))
+
+
+def _has_same_survivor(record: _Record, inventory: Inventory) -> bool:
+    """Return whether the operator has neither named another survivor nor declared the recorded one lost."""
+    typed = inventory.decisions
+    if record.marker.survivor in typed.lost:
+        return False
+    survivor = typed.survivor or record.flags.survivor or inventory.etcd.survivor
+    return survivor in (None, record.marker.survivor, record.flags.survivor)
+
+
+def _recall_choices(record: _Record, *, accept_loss: bool) -> Decisions:
+    """Keep the flags that say how to recover, except for hosts that are no longer in the inventory."""
+    flags = record.flags
+    return Decisions(
+        survivor=flags.survivor if flags.survivor in record.now else "",
+        accept_loss=accept_loss,
+        replace=tuple(name for name in flags.replace if name in record.now),
+        accept_failover=flags.accept_failover,
+        accept_no_auth=flags.accept_no_auth,
+        quota=flags.quota,
+    )
+
+
+def _drop_finished_replacements(decisions: Decisions, record: _Record, markers: Sequence[Marker]) -> Recalled:
+    """Drop `--replace` where the old member is gone. A repeated command would otherwise replace the new one too."""
+    finished = []
     notes = []
-    if aborts or restores == bool(marker.restore):
-        survivor = typed.survivor or recorded.survivor or inventory.etcd.survivor
-        has_same_survivor = survivor in (None, marker.survivor, recorded.survivor) and marker.survivor not in typed.lost
-        changed = [] if aborts else [n for n in now if _has_new_loss(before.get(n), now[n], marker, survey)]
-        kept |= Decisions(
-            survivor=recorded.survivor if recorded.survivor in now else "",
-            accept_loss=recorded.accept_loss and has_same_survivor and not changed,
-            replace=tuple(name for name in recorded.replace if name in now),
-            accept_failover=recorded.accept_failover,
-            accept_no_auth=recorded.accept_no_auth,
-            quota=recorded.quota,
-        )
-        if recorded.accept_loss and changed and not typed.accept_loss:
-            notes.append(
-                f"The earlier `--accept-loss` no longer applies: the data on {', '.join(changed)} has changed."
-            )
-    both = kept | typed
-    done = [name for name, old in _replaced(markers).items() if name in both.replace and _is_replaced(now[name], old)]
-    both = replace(both, replace=tuple(name for name in both.replace if name not in done))
-    notes += [f"{name}: The member that `--replace` named has been removed. It is not replaced again." for name in done]
-    if added := Decisions.parse(flag for flag in both.flags if flag not in typed.flags):
-        notes.insert(0, f"Remembered from recovery {marker.recovery}: `{added}`.")
-    return Recalled(both, tuple(notes))
+    for name, old_member in _replaced(markers).items():
+        if name in decisions.replace and _is_replaced(record.now[name], old_member):
+            finished.append(name)
+            notes.append(f"{name}: The member that `--replace` named has been removed. It is not replaced again.")
+    pending = tuple(name for name in decisions.replace if name not in finished)
+    return Recalled(replace(decisions, replace=pending), tuple(notes))
 
 
 def _hostless(inventory: Inventory, survey: Survey) -> list[Member | DbMember]:

@@ -2,6 +2,8 @@
 
 Invariant: two hosts are in one history only if nothing that was read keeps their members from running together.
 Equal IDs show nothing, because a bootstrap, a restore and a copy all keep them.
+
+This is the first step in choosing the data. `selection` then decides which of the histories is kept.
 """
 
 from __future__ import annotations
@@ -115,28 +117,62 @@ def group_by_history(
 
 def is_contained(other: HostFacts, kept: HostFacts) -> bool:
     """Return whether the WALs show that `kept` has everything that `other` has. Compaction cannot hide this."""
-    data, own = other.data, kept.on_disk
-    if data is None or data.log is None or own is None or own.log is None or data.cluster_id != own.cluster_id:
+    data = other.data
+    kept_data = kept.on_disk
+    if data is None or data.log is None or kept_data is None or kept_data.log is None:
         return False
-    if is_restored(other) or is_restored(kept) or has_alarm(kept, CORRUPT) or has_alarm(other, CORRUPT):
+    if data.cluster_id != kept_data.cluster_id or revision_of(other) > revision_of(kept):
         return False
-    if revision_of(other) > revision_of(kept):
+    if not (_is_described_by_wal(other) and _is_described_by_wal(kept)):
         return False
     end = max(data.log.last_index, data.last_committed)
-    if removed_at := [change.index for change in forced_changes(kept) if change.node_id == data.node_id]:
-        return (
-            end < min({*removed_at, *(own.own_entries - data.own_entries)})
-            and forced_changes(other) <= forced_changes(kept)
-            and kept.name not in other.unrelated_to
-            and not first_difference((other, data), (kept, own))
-        )
-    # A copy of a member can have received entries only from the cluster's leaders, unless it was the only voter.
-    return (
-        not (data.error or own.error or data.is_only_voter or own.is_only_voter)
-        and bool(data.samples.keys() & own.samples.keys())
-        and (data.last_term, end) <= (own.last_keepable_term, own.last_keepable_index)
-        and not (are_contradictory(kept, other) or _has_left_out(kept, other) or _has_left_out(other, kept))
-    )
+    if _find_forced_removals(kept, data):
+        return _has_ended_before_force(other, data, kept, kept_data, end)
+    return _is_prefix(data, kept_data, end) and not _has_split(kept, other)
+
+
+def _is_described_by_wal(facts: HostFacts) -> bool:
+    """Return whether a member's WAL shows what its database contains.
+
+    A restored database has keys that were never in its WAL. Under the CORRUPT alarm, equal WALs may have different data.
+    """
+    return not (is_restored(facts) or has_alarm(facts, CORRUPT))
+
+
+def _find_forced_removals(kept: HostFacts, data: DataDir) -> set[int]:
+    """Return the indexes at which a forced start in the WAL of `kept` has removed the member that has this data."""
+    return {change.index for change in forced_changes(kept) if change.node_id == data.node_id}
+
+
+def _has_ended_before_force(other: HostFacts, data: DataDir, kept: HostFacts, kept_data: DataDir, end: int) -> bool:
+    """Return whether the WAL of a member that was forced out ends within the part that it shares with the kept one.
+
+    That part ends at the first entry that the forced start or a recovery has appended. The old member may have a client's
+    write at the same index.
+    """
+    appended = _find_forced_removals(kept, data) | (kept_data.own_entries - data.own_entries)
+    if end >= min(appended):
+        return False
+    if not forced_changes(other) <= forced_changes(kept):  # It has had a forced start of its own.
+        return False
+    return kept.name not in other.unrelated_to and not first_difference((other, data), (kept, kept_data))
+
+
+def _is_prefix(data: DataDir, kept_data: DataDir, end: int) -> bool:
+    """Return whether a WAL overlaps the kept one and ends no later, in Raft's order.
+
+    A copy of a member can have received entries only from the cluster's leaders, unless it was the only voter.
+    """
+    if data.error or kept_data.error or data.is_only_voter or kept_data.is_only_voter:
+        return False
+    if not data.samples.keys() & kept_data.samples.keys():  # No entry can be compared.
+        return False
+    return (data.last_term, end) <= (kept_data.last_keepable_term, kept_data.last_keepable_index)
+
+
+def _has_split(kept: HostFacts, other: HostFacts) -> bool:
+    """Return whether two hosts no longer share one Raft log. The lengths of their WALs then show nothing."""
+    return are_contradictory(kept, other) or _has_left_out(kept, other) or _has_left_out(other, kept)
 
 
 def are_contradictory(one: HostFacts, other: HostFacts) -> bool:
@@ -166,27 +202,61 @@ def voter_ids(facts: HostFacts) -> set[int]:
 
 
 def _obstacles(history: History, facts: HostFacts, *, can_compare: bool) -> Iterator[str]:
-    newest, name, data = history.hosts[0], facts.name, facts.data
+    """Yield the reasons why a host cannot run with the members of a history. The operator sees the first one."""
+    newest = history.hosts[0]
     for member in history.hosts:
         if member.api.is_healthy or not newest.api.is_healthy:  # A quorum speaks for its stopped members.
             yield from _contradictions(member, facts, is_newest=member is newest)
-        for one, other in ((member, facts), (facts, member)):
-            if (can_compare or other.api.is_healthy) and _has_left_out(one, other):
-                yield f"The cluster on {one.name} has dropped the member of {other.name} without a quorum."
-        if own_id(facts) is not None and own_id(facts) == own_id(member):
-            yield f"{member.name} and {name} have the data of the same member ({own_id(facts):x})."
-    if newest.data is None or data is None or data.error:
+        yield from _check_dropped_member(member, facts, can_compare=can_compare)
+        yield from _check_dropped_member(facts, member, can_compare=can_compare)
+        yield from _check_same_member(member, facts)
+    if newest.data is None or facts.data is None or facts.data.error:
         return
+    yield from _check_corrupt_alarm(newest, facts)
+    if can_compare:
+        yield from _check_skipped_write(newest, newest.data, facts, facts.data)
+    yield from _check_former_only_voter(newest, newest.data, facts, facts.data)
+
+
+def _check_dropped_member(remover: HostFacts, old: HostFacts, *, can_compare: bool) -> Iterator[str]:
+    """Object to a member that was dropped without a quorum, because its old cluster may have accepted more writes."""
+    if (can_compare or old.api.is_healthy) and _has_left_out(remover, old):
+        yield f"The cluster on {remover.name} has dropped the member of {old.name} without a quorum."
+
+
+def _check_same_member(member: HostFacts, facts: HostFacts) -> Iterator[str]:
+    """Object to a second host with the same member ID, because Raft cannot tell the two apart."""
+    member_id = own_id(facts)
+    if member_id is not None and member_id == own_id(member):
+        yield f"{member.name} and {facts.name} have the data of the same member ({member_id:x})."
+
+
+def _check_corrupt_alarm(newest: HostFacts, facts: HostFacts) -> Iterator[str]:
+    """Object under the CORRUPT alarm. WALs and revisions do not reveal a wrong value, so the keys have to be compared."""
     if has_alarm(newest, CORRUPT):
-        yield f"The CORRUPT alarm is raised, so {name} may have other data than {newest.name}."
-    is_level = data.consistent_index == newest.data.consistent_index and not newest.data.error
-    if can_compare and is_level and data.revision != newest.data.revision:
-        yield f"{newest.name} and {name} have applied the same entries, but one of them has skipped a write."
-    # No member is added or promoted without the only voter. A member that was removed since will not be started.
-    known, later = ({(m.id, m.is_learner) for m in one.eventual_members} for one in (data, newest.data))
-    is_listed = data.node_id in {member_id for member_id, _ in later}
-    if data.is_only_voter and later - known and is_listed and not (is_half_forced(facts) or is_half_forced(newest)):
-        yield f"{name} has data from when it was the only voter, and would serve alone."
+        yield f"The CORRUPT alarm is raised, so {facts.name} may have other data than {newest.name}."
+
+
+def _check_skipped_write(newest: HostFacts, newer: DataDir, facts: HostFacts, data: DataDir) -> Iterator[str]:
+    """Object to different revisions at one index, because the same entries must produce the same revision."""
+    is_level = data.consistent_index == newer.consistent_index and not newer.error
+    if is_level and data.revision != newer.revision:
+        yield f"{newest.name} and {facts.name} have applied the same entries, but one of them has skipped a write."
+
+
+def _check_former_only_voter(newest: HostFacts, newer: DataDir, facts: HostFacts, data: DataDir) -> Iterator[str]:
+    """Object to an old copy from when its member was the only voter, because it would elect itself.
+
+    No member is added or promoted without the only voter, so data that does not know of such a change is an old copy.
+    """
+    if not data.is_only_voter or is_half_forced(facts) or is_half_forced(newest):
+        return
+    if data.node_id not in {member.id for member in newer.eventual_members}:
+        return  # A member that was removed since will not be started.
+    known = {(member.id, member.is_learner) for member in data.eventual_members}
+    later = {(member.id, member.is_learner) for member in newer.eventual_members}
+    if later - known:
+        yield f"{facts.name} has data from when it was the only voter, and would serve alone."
 
 
 def _contradictions(first: HostFacts, second: HostFacts, *, is_newest: bool) -> Iterator[str]:

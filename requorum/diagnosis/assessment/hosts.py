@@ -2,6 +2,8 @@
 
 Invariant: data that could not be read is replaced without a decision only if the other members are known to have every
 committed write. The WAL of a faulty member still counts when the survivor is chosen.
+
+This follows `selection` and `versions`. `verdict.survivor` never chooses a member that is found faulty here.
 """
 
 from __future__ import annotations
@@ -165,21 +167,63 @@ def _hex_id(facts: HostFacts) -> str:
 def _find_fault(
     facts: HostFacts, inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate], rejection: str
 ) -> str:
-    data, host = facts.data, inventory.host(facts.name)
-    healthy = [one for one in current if one.api.is_healthy]
+    """Return why a member has to be replaced; empty if it need not be, or may not be without a decision."""
+    data = facts.data
     if data is None or data.empty or data.unwritten:
         return rejection
     if data.error:
-        if host.lost or data.unread or data.busy or facts.machine.data_hidden:
-            return ""
-        is_redundant = _is_in_quorum(facts, data, healthy) if healthy else _is_on_disk(facts, data, current, sound)
-        undamaged = [other.name for other in current if has_history(other) and not is_damaged(other)]
-        is_loss_accepted = inventory.flag_accepts_loss and inventory.decisions.survivor in undamaged
-        return UNREADABLE if is_redundant else DAMAGED_MAY_HAVE_MORE if is_loss_accepted else ""
-    # If peers contradict the newest data, it is they who may be wrong.
-    if data.crash and (data.crash.is_damaged or healthy or any(one.last >= (data.last or (0, 0)) for one in sound)):
+        return _judge_unreadable_data(facts, data, inventory, current, sound)
+    if _is_to_blame_for_crash(data, current, sound):
         return CRASHES
-    return REQUESTED if host.replace else rejection
+    if inventory.host(facts.name).replace:
+        return REQUESTED
+    return rejection
+
+
+def _judge_unreadable_data(
+    facts: HostFacts, data: DataDir, inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate]
+) -> str:
+    """Return why unreadable data may be replaced; empty if it may not, since it could be the only copy of a write."""
+    if inventory.host(facts.name).lost:  # The operator has already decided about this host.
+        return ""
+    if data.unread or data.busy or facts.machine.data_hidden:
+        return ""  # Data that was not fetched, was being written or is not mounted is not known to be damaged.
+    if _is_redundant(facts, data, current, sound):
+        return UNREADABLE
+    if _is_unknown_loss_accepted(inventory, current):
+        return DAMAGED_MAY_HAVE_MORE
+    return ""
+
+
+def _is_redundant(facts: HostFacts, data: DataDir, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> bool:
+    """Return whether the running cluster, or else the stopped members, have every committed write of damaged data."""
+    healthy = [member for member in current if member.api.is_healthy]
+    if healthy:
+        return _is_in_quorum(facts, data, healthy)
+    return _is_on_disk(facts, data, current, sound)
+
+
+def _is_unknown_loss_accepted(inventory: Inventory, current: Sequence[HostFacts]) -> bool:
+    """Return whether the flags accept the loss and name a survivor with undamaged data.
+
+    Keys in the inventory are not enough, because they may be left from another outage.
+    """
+    undamaged = [facts.name for facts in current if has_history(facts) and not is_damaged(facts)]
+    return inventory.flag_accepts_loss and inventory.decisions.survivor in undamaged
+
+
+def _is_to_blame_for_crash(data: DataDir, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> bool:
+    """Return whether etcd crashes because of this member's own data.
+
+    If peers contradict the newest data, it is they who may be wrong. A crash that shows no damage therefore counts only
+    if a quorum serves, or if a sound member has a WAL that is at least as new.
+    """
+    if not data.crash:
+        return False
+    if data.crash.is_damaged or any(facts.api.is_healthy for facts in current):
+        return True
+    last_entry = data.last or (0, 0)
+    return any(candidate.last >= last_entry for candidate in sound)
 
 
 def _is_in_quorum(facts: HostFacts, data: DataDir, healthy: Sequence[HostFacts]) -> bool:

@@ -2,6 +2,8 @@
 
 Invariant: a history is discarded only if the kept one is known to contain all of its writes, or if the operator has named
 the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a copy or a bootstrap.
+
+This follows the grouping in `histories`. It chooses a group of hosts, within which `verdict.survivor` may later choose one.
 """
 
 from __future__ import annotations
@@ -135,47 +137,140 @@ def is_loss_accepted(inventory: Inventory) -> bool:
 
 def select_history(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> Selection:
     """Return the history of the named survivor, or else the recommended one, and any decision that is missing."""
-    named, typed = inventory.etcd.survivor, inventory.decisions.survivor
-    recorded = recorded_details(reached, HISTORIES) | dict(means.discarded)
-    earlier = [facts for facts in reached if facts.has_data and recorded.get(facts.name) == identity(facts)]
-    if any(facts.name == named for facts in earlier):  # The operator has chosen again.
-        earlier = []
-    hosts = _undecided_hosts(inventory, [facts for facts in reached if facts not in earlier])
-    owners = {facts.name: find_owner(facts, reached, inventory) for facts in hosts if not facts.forced_by_marker}
-    # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
-    is_disputed = any(
-        f.api.is_healthy and (has_alarm(f, CORRUPT) or (f.agreement and f.agreement.differences)) for f in hosts
-    )
-    alone = [facts for facts in hosts if is_disputed and facts.name == typed and not facts.api.is_healthy]
-    histories = group_by_history([f for f in hosts if f not in alone], owners, can_compare=means.compare is not None)
-    histories += group_by_history(alone, owners)
+    discarded = _find_discarded_earlier(inventory, reached, means)
+    histories = _group_undecided(inventory, reached, discarded, can_compare=means.compare is not None)
     if not histories:
-        return Selection(settled=tuple(earlier))
+        return Selection(settled=tuple(discarded))
+
     keeping = partial(compare_histories, histories=histories, compare=means.compare)
-    originals = [one for one in histories if not any(map(one.is_younger, histories))] or histories
-    allowed = [one for one in histories if (one in originals and not one.is_copy) or (typed and not one.is_blank)]
-    chosen = next((one for one in allowed if named in one.names), None)
-    kept = chosen or _recommend(inventory, originals, keeping)
-    found = keeping(kept)
-    needs_choice = _needs_choice(inventory, kept, found)
-    unrelated = _unnamed_strangers(inventory, kept, found)
-    has_continued = any(facts.forced_by_marker or facts.moved_aside for facts in reached)
-    if means.discarded or (has_continued and all(facts.fenced for facts in earlier)):
-        found = replace(found, settled=tuple(earlier))
+    named = _find_named_history(inventory, histories)
+    kept = named or _recommend(inventory, _find_originals(histories), keeping)
+    selection = keeping(kept)
+
+    # These two questions are not asked again about data that was discarded earlier. Only its loss still counts.
+    needs_choice = _needs_choice(inventory, kept, selection)
+    strangers = _unnamed_strangers(inventory, kept, selection)
+    if _is_discard_final(discarded, reached, means):
+        selection = replace(selection, settled=tuple(discarded))
     else:
-        found = replace(found, others=found.others + keeping(kept, histories=group_by_history(earlier)).others)
-    is_decided = chosen is not None and (inventory.flag_or_key_accepts_loss or not found.losing)
-    if not unrelated and (is_decided or not (needs_choice or found.losing)):
-        return found
-    best = _recommend(inventory, originals, keeping)
-    name = named if chosen and named else (kept.voter or kept.best).name
-    flags = Decisions(survivor=name, accept_loss=bool(found.losing), replace=unrelated)
-    why = "No history is known to contain the others." if keeping(best).losing else "It has every write of the others."
-    advice = f"The recommended survivor is {name if best is kept else (best.voter or best.best).name}. {why}"
-    alternatives = tuple(keeping(other) for other in histories if other is not kept and not is_damaged(other.best))
-    return replace(
-        found, alternatives=alternatives, problems=(ask_for_choice(found, flags, "" if earlier else advice),)
-    )
+        compared_again = compare_histories(kept, group_by_history(discarded), means.compare)
+        selection = replace(selection, others=selection.others + compared_again.others)
+
+    if not strangers and _is_decided(inventory, selection, is_named=named is not None, needs_choice=needs_choice):
+        return selection
+
+    survivor = _propose_survivor(kept)
+    if named and inventory.etcd.survivor:
+        survivor = inventory.etcd.survivor
+    flags = Decisions(survivor=survivor, accept_loss=bool(selection.losing), replace=strangers)
+    advice = _describe_recommendation(inventory, histories, keeping, kept, survivor)
+    problem = ask_for_choice(selection, flags, "" if discarded else advice)
+    return replace(selection, alternatives=_compare_alternatives(kept, histories, keeping), problems=(problem,))
+
+
+def _find_discarded_earlier(inventory: Inventory, reached: Sequence[HostFacts], means: Means) -> list[HostFacts]:
+    """Return the hosts that still have data which this recovery has already decided to discard.
+
+    A resumed run keeps that choice, even if the other history has more data by now. The record covers only the data that
+    it identifies. By naming one of these hosts as the survivor, the operator chooses again.
+    """
+    recorded = recorded_details(reached, HISTORIES) | dict(means.discarded)
+    discarded = [facts for facts in reached if facts.has_data and recorded.get(facts.name) == identity(facts)]
+    if any(facts.name == inventory.etcd.survivor for facts in discarded):
+        return []
+    return discarded
+
+
+def _group_undecided(
+    inventory: Inventory, reached: Sequence[HostFacts], discarded: Sequence[HostFacts], *, can_compare: bool
+) -> list[History]:
+    """Return the histories that there are to choose from."""
+    hosts = _undecided_hosts(inventory, [facts for facts in reached if facts not in discarded])
+    owners = {}
+    together = []
+    alone = []
+    for facts in hosts:
+        if not facts.forced_by_marker:
+            owners[facts.name] = find_owner(facts, reached, inventory)
+        # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
+        if facts.name == inventory.decisions.survivor and not facts.api.is_healthy and any(map(_is_disputed, hosts)):
+            alone.append(facts)
+        else:
+            together.append(facts)
+    return group_by_history(together, owners, can_compare=can_compare) + group_by_history(alone, owners)
+
+
+def _is_disputed(facts: HostFacts) -> bool:
+    """Return whether a member serves although etcd or the survey has found that the members' data differs."""
+    if not facts.api.is_healthy:
+        return False
+    return has_alarm(facts, CORRUPT) or bool(facts.agreement and facts.agreement.differences)
+
+
+def _find_originals(histories: Sequence[History]) -> Sequence[History]:
+    """Leave out the clusters that emptied hosts have bootstrapped. They lack the old data, whatever their revision."""
+    originals = [history for history in histories if not any(map(history.is_younger, histories))]
+    return originals or histories
+
+
+def _find_named_history(inventory: Inventory, histories: Sequence[History]) -> History | None:
+    """Return the history of the survivor that the operator has named; None if there is none that may be chosen.
+
+    A key in the inventory may be left from another outage, so only the flag can choose a copy or a bootstrapped cluster.
+    Not even the flag can choose one of those if no user has written to it.
+    """
+    originals = _find_originals(histories)
+    for history in histories:
+        if inventory.etcd.survivor not in history.names:
+            continue
+        if history in originals and not history.is_copy:
+            return history
+        if inventory.decisions.survivor and not history.is_blank:
+            return history
+    return None
+
+
+def _is_discard_final(discarded: Sequence[HostFacts], reached: Sequence[HostFacts], means: Means) -> bool:
+    """Return whether the discarded data has been compared for the last time.
+
+    Clients can write to it until it is fenced, so it is compared once more after the fence. Either this run has done that,
+    or the recovery is past that step and the fences are still in place.
+    """
+    if means.discarded:
+        return True
+    has_continued = any(facts.forced_by_marker or facts.moved_aside for facts in reached)
+    return has_continued and all(facts.fenced for facts in discarded)
+
+
+def _is_decided(inventory: Inventory, selection: Selection, *, is_named: bool, needs_choice: bool) -> bool:
+    """Return whether the operator has decided enough. A possible loss needs both a named survivor and its acceptance."""
+    if selection.losing:
+        return is_named and inventory.flag_or_key_accepts_loss
+    return is_named or not needs_choice
+
+
+def _propose_survivor(history: History) -> str:
+    """Return the host to name for a history. A voter is preferred, because only a voter can be forced."""
+    return (history.voter or history.best).name
+
+
+def _describe_recommendation(
+    inventory: Inventory, histories: Sequence[History], keeping: partial[Selection], kept: History, survivor: str
+) -> str:
+    """Say which survivor is recommended and why. The operator may have named a host of another history."""
+    recommended = _recommend(inventory, _find_originals(histories), keeping)
+    if recommended is not kept:
+        survivor = _propose_survivor(recommended)
+    if keeping(recommended).losing:
+        return f"The recommended survivor is {survivor}. No history is known to contain the others."
+    return f"The recommended survivor is {survivor}. It has every write of the others."
+
+
+def _compare_alternatives(
+    kept: History, histories: Sequence[History], keeping: partial[Selection]
+) -> tuple[Selection, ...]:
+    """Return the result of keeping each other undamaged history, so that the operator sees what every choice loses."""
+    return tuple(keeping(other) for other in histories if other is not kept and not is_damaged(other.best))
 
 
 def compare_histories(kept: History, histories: Sequence[History], compare: Compare | None) -> Selection:

@@ -2,6 +2,8 @@
 
 Invariant: the data of a majority of the voters is kept, unless the operator names a survivor. A member that may have
 writes that the kept ones lack is replaced only if the loss is accepted, and so is a majority.
+
+This applies within the history that `selection` has kept. `hosts` then counts the rejected members as faulty.
 """
 
 from __future__ import annotations
@@ -39,24 +41,90 @@ def find_disagreement(inventory: Inventory, reached: Sequence[HostFacts]) -> Dis
     """Return the decision; None if there is nothing to repair, or if nothing vouches for any member."""
     healthy = [facts for facts in reached if facts.api.is_healthy]
     has_alarm = bool(hosts_with_alarm(healthy, CORRUPT))
-    groups = _groups(healthy) or (_uncompared(inventory, healthy) if has_alarm else [])
-    if len(groups) < (1 if has_alarm else 2):
+    groups = _find_disputed_versions(inventory, healthy, has_alarm=has_alarm)
+    if not groups:
         return None
-    hosts, named = tuple(facts.name for facts in healthy), inventory.etcd.survivor
-    evidence = (*["The CORRUPT alarm is raised."] * has_alarm, *_describe(groups))
-    voters = len(voters_of(healthy[0].members))
-    majority = groups[0] if len(groups[0].hosts) >= quorum_of(voters) else None
-    kept = next((group for group in groups if named in group.hosts), majority)
+    hosts = tuple(facts.name for facts in healthy)
+    evidence = tuple(_describe(groups))
+    if has_alarm:
+        evidence = ("The CORRUPT alarm is raised.", *evidence)
+
+    majority = _find_majority(groups, healthy)
+    kept = _choose_version(groups, inventory.etcd.survivor, majority)
     if kept is None:
         return Disagreement(hosts, evidence, problems=(_no_majority(groups),))
-    others = [group for group in groups if group != kept]
-    richer = [name for group in others if group == majority or group.ahead_of & set(kept.hosts) for name in group.hosts]
-    reason = DIFFERS if majority else NOT_CHOSEN
-    rejected = {name: HAS_MORE if name in richer else reason for group in others for name in group.hosts}
+
+    ahead = _find_hosts_ahead(groups, kept, majority)
+    rejected = _reject_other_versions(groups, kept, ahead, has_majority=majority is not None)
     if has_alarm or kept != majority:
-        rejected |= {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
-    is_undecided = richer and not inventory.flag_or_key_accepts_loss
-    return Disagreement(hosts, evidence, rejected, (_may_lose(kept, richer),) if is_undecided else ())
+        rejected |= _reject_stopped_members(reached)
+    problems = _check_loss_accepted(inventory, kept, ahead)
+    return Disagreement(hosts, evidence, rejected, problems)
+
+
+def _find_disputed_versions(inventory: Inventory, healthy: Sequence[HostFacts], *, has_alarm: bool) -> list[Agreement]:
+    """Return the versions to choose from. Under the alarm even one counts, because the member that differs may be down."""
+    groups = _groups(healthy)
+    if has_alarm:
+        return groups or _uncompared(inventory, healthy)
+    if len(groups) < 2:
+        return []
+    return groups
+
+
+def _find_majority(groups: Sequence[Agreement], healthy: Sequence[HostFacts]) -> Agreement | None:
+    """Return the largest group if it has the size of a quorum of all voters, including those that do not respond."""
+    voters = voters_of(healthy[0].members)
+    if len(groups[0].hosts) >= quorum_of(len(voters)):
+        return groups[0]
+    return None
+
+
+def _choose_version(groups: Sequence[Agreement], named: str | None, majority: Agreement | None) -> Agreement | None:
+    """Return the version of the named survivor, or else the majority's. Any other choice would be a guess."""
+    for group in groups:
+        if named in group.hosts:
+            return group
+    return majority
+
+
+def _find_hosts_ahead(groups: Sequence[Agreement], kept: Agreement, majority: Agreement | None) -> list[str]:
+    """Return the hosts that may have acknowledged writes which the kept ones lack. An overruled majority always counts."""
+    ahead: list[str] = []
+    for group in groups:
+        if group != kept and (group == majority or group.ahead_of & set(kept.hosts)):
+            ahead += group.hosts
+    return ahead
+
+
+def _reject_other_versions(
+    groups: Sequence[Agreement], kept: Agreement, ahead: Sequence[str], *, has_majority: bool
+) -> dict[str, str]:
+    """Return why each member with another version is replaced, by host."""
+    rejected = {}
+    for group in groups:
+        if group == kept:
+            continue
+        for name in group.hosts:
+            if name in ahead:
+                rejected[name] = HAS_MORE
+            elif has_majority:
+                rejected[name] = DIFFERS
+            else:
+                rejected[name] = NOT_CHOSEN
+    return rejected
+
+
+def _reject_stopped_members(reached: Sequence[HostFacts]) -> dict[str, str]:
+    """Reject the members that are down. They cannot be compared, so they may have a version that is being discarded."""
+    return {facts.name: NOT_COMPARED for facts in reached if facts.has_data and not facts.api.is_healthy}
+
+
+def _check_loss_accepted(inventory: Inventory, kept: Agreement, ahead: Sequence[str]) -> tuple[Problem, ...]:
+    """Refuse to replace members that may be ahead, because only the operator may accept the loss of their writes."""
+    if ahead and not inventory.flag_or_key_accepts_loss:
+        return (_may_lose(kept, ahead),)
+    return ()
 
 
 def _groups(healthy: Sequence[HostFacts]) -> list[Agreement]:

@@ -4,6 +4,14 @@ Invariant: no reached member can keep more of the Raft log's requests than the s
 that loss. Members are ranked as in a Raft election, by the term and then the index of their last WAL entry.
 A member on which a forced start would panic, or would keep wrong entries, is never chosen.
 
+This is the last step in choosing the data: `assessment` has already kept one history and found its faulty members.
+`candidates` ranks the members with readable data, and `choose_survivor` applies these rules in order:
+
+1. Only a voter with intact data and no `Candidate.refusal` is eligible.
+2. If none is eligible, or the operator insists on data that no eligible member has, a salvage is needed.
+3. The survivor is the host that the operator has named, or else the eligible member of the highest rank.
+4. If any candidate has more data, eligible or not, the operator must name the survivor and accept the loss.
+
 What a forced start keeps follows `restartAsStandaloneNode` in etcd's etcdserver/raft.go. The *tail* of a WAL is its
 entries above the commit index on disk; some of them may have been acknowledged (docs/design/wal.md).
 """
@@ -174,43 +182,105 @@ def _best(among: Sequence[Candidate]) -> Candidate:
 
 def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: Collection[str]) -> Choice:
     """Choose among `ranked`, which must not be empty. Only the hosts in `intact`, those of voters, are eligible."""
-    eligible = [c for c in ranked if c.name in intact and not c.refusal]
-    refusals = tuple(f"{c.name} cannot be the survivor. {c.refusal}" for c in ranked if c.refusal)
-    newest, named = _best(ranked), inventory.etcd.survivor
-    wanted = next((c for c in ranked if c.name == named and inventory.flag_accepts_loss), None)
-    if not eligible or (wanted and wanted.extent > _best(eligible).extent):
-        problem = ask_for_salvage("no-eligible-survivor", "The newest data cannot be forced safely.", wanted or newest)
+    eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
+    refusals = _describe_refusals(ranked)
+    demanded = _find_demanded(inventory, ranked)
+    if problem := _check_forceable(ranked, eligible, demanded):
         return Choice(refusals, problems=(problem,))
-    # A named host that cannot be forced is served as well by a member that has all of its data.
-    chosen = next((c for c in eligible if c.name == named), _best(eligible) if named is None or wanted else None)
-    if chosen is None:
-        best = Decisions(survivor=_best(eligible).name)
-        problem = Problem(
-            "survivor-not-eligible",
-            "",
-            f"{selection(inventory)}, but that host is not a candidate.",
-            f"The candidates are: {', '.join(c.name for c in eligible)}. To use the best one, {rerun_with(best)}.",
-            best,
-            Evidence.OPERATOR_REQUEST,
-        )
-        return Choice(refusals, problems=(problem,))
-    is_behind = any(chosen.extent < c.extent and not (c.fault and _adds_only_an_election(c, chosen)) for c in ranked)
-    if is_behind and not (inventory.flag_or_key_accepts_loss and inventory.etcd.survivor):
-        return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
 
+    chosen = _pick_eligible(inventory.etcd.survivor, eligible, demanded)
+    if chosen is None:
+        return Choice(refusals, problems=(_survivor_not_eligible(inventory, eligible),))
+
+    is_loss_accepted = inventory.flag_or_key_accepts_loss and bool(inventory.etcd.survivor)
+    if _is_behind(chosen, ranked) and not is_loss_accepted:
+        return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
+    return _explain_choice(inventory, chosen, eligible, ranked)
+
+
+def _find_demanded(inventory: Inventory, ranked: Sequence[Candidate]) -> Candidate | None:
+    """Return the named candidate if `--accept-loss` insists on its data, whether or not it is eligible.
+
+    The key `accept_loss` does not count, because it may be left in the inventory from another outage.
+    """
+    if inventory.flag_accepts_loss:
+        for candidate in ranked:
+            if candidate.name == inventory.etcd.survivor:
+                return candidate
+    return None
+
+
+def _check_forceable(
+    ranked: Sequence[Candidate], eligible: Sequence[Candidate], demanded: Candidate | None
+) -> Problem | None:
+    """Ask for a salvage if no member can be forced, or if forcing any of them would lose some of the demanded data."""
+    if eligible and (demanded is None or demanded.extent <= _best(eligible).extent):
+        return None
+    to_salvage = demanded or _best(ranked)
+    return ask_for_salvage("no-eligible-survivor", "The newest data cannot be forced safely.", to_salvage)
+
+
+def _pick_eligible(named: str | None, eligible: Sequence[Candidate], demanded: Candidate | None) -> Candidate | None:
+    """Return the named member, or else the best one; None if the operator's choice cannot be followed."""
+    if named is None:
+        return _best(eligible)
+    for candidate in eligible:
+        if candidate.name == named:
+            return candidate
+    if demanded:
+        # The named host cannot be forced, but `_check_forceable` has shown that the best member has all of its data.
+        return _best(eligible)
+    return None
+
+
+def _is_behind(chosen: Candidate, ranked: Sequence[Candidate]) -> bool:
+    """Return whether another member has more data. One that cannot be forced may still have acknowledged writes."""
+    for other in ranked:
+        if other.fault and _adds_only_an_election(other, chosen):
+            continue  # That entry contains no write.
+        if chosen.extent < other.extent:
+            return True
+    return False
+
+
+def _explain_choice(
+    inventory: Inventory, chosen: Candidate, eligible: Sequence[Candidate], ranked: Sequence[Candidate]
+) -> Choice:
+    """Return the choice of this survivor, with the evidence for it and what it loses."""
     lacks = _describe_unkeepable(chosen, ranked)
-    reason = "No candidate can keep more data." if lacks else "No candidate has more data."
-    if is_behind:
-        shortfall = _describe_shortfall(chosen, newest)
+    if _is_behind(chosen, ranked):
+        shortfall = _describe_shortfall(chosen, _best(ranked))
         lacks = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", lacks)
         reason = f"The operator has selected it and accepts the loss. {shortfall}"
+    elif lacks:
+        reason = "No candidate can keep more data."
+    else:
+        reason = "No candidate has more data."
     evidence = (
-        *(Routine(f"Candidate {c.description}.") for c in eligible),
-        *refusals,
+        *(Routine(f"Candidate {candidate.description}.") for candidate in eligible),
+        *_describe_refusals(ranked),
         f"The survivor is {chosen.name}. {reason}",
         *describe_uncommitted(chosen),
     )
     return Choice(evidence, chosen, loss_if_forced(chosen, lacks))
+
+
+def _describe_refusals(ranked: Sequence[Candidate]) -> tuple[str, ...]:
+    refused = [candidate for candidate in ranked if candidate.refusal]
+    return tuple(f"{candidate.name} cannot be the survivor. {candidate.refusal}" for candidate in refused)
+
+
+def _survivor_not_eligible(inventory: Inventory, eligible: Sequence[Candidate]) -> Problem:
+    best = Decisions(survivor=_best(eligible).name)
+    names = ", ".join(candidate.name for candidate in eligible)
+    return Problem(
+        "survivor-not-eligible",
+        "",
+        f"{selection(inventory)}, but that host is not a candidate.",
+        f"The candidates are: {names}. To use the best one, {rerun_with(best)}.",
+        best,
+        Evidence.OPERATOR_REQUEST,
+    )
 
 
 def _adds_only_an_election(other: Candidate, chosen: Candidate) -> bool:
