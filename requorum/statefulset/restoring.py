@@ -20,7 +20,7 @@ from requorum.statefulset.data.snapshot import Ingredients, describe_restored, d
 from requorum.statefulset.facts.marker import Restored
 from requorum.statefulset.rules.login import check_restored_login
 from requorum.statefulset.rules.members import ask_among_volumes
-from requorum.statefulset.rules.outage import check_accepted, check_no_greater_loss
+from requorum.statefulset.rules.rebuild import check_accepted, check_no_greater_loss
 from requorum.statefulset.rules.work import Forecast
 from requorum.statefulset.run import StatefulSetRun
 

@@ -6,8 +6,8 @@ Emptied pods can bootstrap a cluster with the old ID, and the failed member then
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from requorum.audit.text import size
 from requorum.decisions import Decisions
@@ -38,71 +38,57 @@ _OTHER_HISTORY = "It has another history."
 _REQUESTED = "You have asked for that."
 
 
+@dataclass
+class _Remedies:
+    """What is done about the members that do not serve."""
+
+    start: list[str] = field(default_factory=list)
+    replacements: list[Replacement] = field(default_factory=list)
+
+
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
     """Return the work, or None if it takes a rebuild. Raises RefusalError."""
-    if find_fatal_alarm(survey) and all(replica.claims for replica in survey.replicas.values()):
+    if _has_alarm_for_rebuild(survey):
         return None
     history = _choose_history(survey, decisions, inspector)
+    # Going back to the data from before a fence loses every later write, and the rebuild states that loss.
     if not history or is_earlier_cluster(survey, history):
         return None
     cluster = history[0].members or survey.members
     replacements = list(_replace_serving(survey, history, decisions))
-    kept = [replica for replica in history if replica.name not in {replacement.pod for replacement in replacements}]
-    if len(kept) < cluster.quorum:
-        if len(survey.histories) > 1:
-            return None
-        if replacements:
-            summary = f"Only {len(kept)} of {len(cluster.voters)} voters would serve during the replacement."
-            remedy = "Run without `--replace` first. A cluster of one or two members cannot spare any."
-            raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
+    kept = _keep_quorum(survey, history, replacements, cluster)
+    if kept is None:
+        return None
     refuse_if(check_strangers(survey, cluster.members, decisions))
 
     examined = examine_members(survey, survey.failed, decisions, inspector)
-    start = []
-    unexplained = []
-    for name, volume in examined.volumes.items():
-        replica = survey.replicas[name]
-        fault = find_data_fault(replica, volume, cluster, has_writes=kept[0].revision > 1)
-        old_id = f"{volume.member_id:x}"
-        begun = [replacement for replacement in survey.replacements if replacement.pod == name]
-        if any(replacement.discards_writes for replacement in begun):
-            replacements += begun
-        elif _has_other_writes(name, volume, kept[0], inspector):
-            if decisions.survivor == name:
-                return None
-            if not is_given_up(survey, name, kept[0]):
-                _require_survivor(name, volume, kept, decisions, inspector)
-            replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
-        elif begun:
-            replacements += begun
-        elif fault or name in decisions.replace:
-            replacements.append(Replacement(name, fault or _REQUESTED, old_id))
-        elif needs_new_pod(survey, replica) or replica.log.is_out_of_space or is_waiting_needlessly(survey, replica):
-            start.append(name)
-        else:
-            unexplained.append(explain_failure(survey, replica))
-    refuse_if(unexplained, may_pass=True)
-
+    remedies = _choose_remedies(survey, examined.volumes, kept, cluster, decisions, inspector)
+    if remedies is None:
+        return None
     work = Work(
-        start=tuple(start),
-        frees_space=any(replica.has_alarm(NOSPACE) for replica in kept),
-        replacements=tuple(replacements),
-        disarms_corrupt=any(replica.has_alarm(CORRUPT) for replica in kept),
-        kept=(*names_of(kept), *start),
+        start=tuple(remedies.start),
+        frees_space=_has_alarm(kept, NOSPACE),
+        replacements=(*replacements, *remedies.replacements),
+        disarms_corrupt=_has_alarm(kept, CORRUPT),
+        kept=(*names_of(kept), *remedies.start),
         lost=examined.lost,
     )
     if work.frees_space:
         data = inspector.served(kept[0])
         work = replace(work, usage=data.usage)
         refuse_if(check_quota(kept, data, inspector))
-        if any(is_full(data.live_size, survey.workload.settings(replica.name, replica.pod)) for replica in kept):
-            return None  # The template has a higher quota, but the alarm keeps the new pods unready and stalls the rollout.
-    # A new member has no data to lose, and Bitnami's start script restores nothing beside a healthy majority.
-    is_join_safe = not survey.has_restore_list and len(kept) >= quorum_of(len(survey.replicas))
-    if start or (replacements and not is_join_safe):
-        refuse_if(check_start_without_quorum(survey))
-    database_size = max(replica.status.db_bytes for replica in kept if replica.status)
-    return complete_repair(survey, work, cluster, database_size, inspector)
+        if _is_stuck_at_old_quota(survey, kept, data):
+            return None
+    refuse_if(_check_start_script(survey, work, kept))
+    return complete_repair(survey, work, cluster, _find_largest_size(kept), inspector)
+
+
+def _has_alarm_for_rebuild(survey: Survey) -> bool:
+    """Return whether a probe would stop the members before a repair has ended their alarm.
+
+    A rebuild replaces the pods, so it is an alternative only if all of them keep their data in claims.
+    """
+    return bool(find_fatal_alarm(survey)) and all(replica.claims for replica in survey.replicas.values())
 
 
 def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) -> list[Replica]:
@@ -123,6 +109,90 @@ def _replace_serving(survey: Survey, history: Sequence[Replica], decisions: Deci
             yield Replacement(replica.name, _OTHER_HISTORY, member_id, discards_writes=True)
         elif replica.name in decisions.replace and begun.get(replica.name, member_id) == member_id:
             yield Replacement(replica.name, _REQUESTED, member_id)
+
+
+def _keep_quorum(
+    survey: Survey, history: Sequence[Replica], replacements: Sequence[Replacement], cluster: MemberList
+) -> list[Replica] | None:
+    """Return the members that serve throughout the repair. etcd replaces a member only while it has quorum.
+
+    Returns None if a minority's history was chosen, which takes a rebuild. Raises RefusalError if `--replace` leaves
+    too few members.
+    """
+    replaced = {replacement.pod for replacement in replacements}
+    kept = [replica for replica in history if replica.name not in replaced]
+    if len(kept) >= cluster.quorum:
+        return kept
+    if len(survey.histories) > 1:
+        return None
+    if replacements:
+        summary = f"Only {len(kept)} of {len(cluster.voters)} voters would serve during the replacement."
+        remedy = "Run without `--replace` first. A cluster of one or two members cannot spare any."
+        raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
+    return kept
+
+
+def _choose_remedies(
+    survey: Survey,
+    volumes: Mapping[str, Volume],
+    kept: Sequence[Replica],
+    cluster: MemberList,
+    decisions: Decisions,
+    inspector: Inspector,
+) -> _Remedies | None:
+    """Decide for each failed member whether it keeps its data. The first rule that applies to it wins.
+
+    Returns None if the operator has chosen its data over the serving cluster's. Raises RefusalError.
+    """
+    remedies = _Remedies()
+    unexplained = []
+    for name, volume in volumes.items():
+        replica = survey.replicas[name]
+        reason = _find_reason_to_replace(replica, volume, kept[0], cluster, decisions)
+        old_id = f"{volume.member_id:x}"
+        begun = _find_begun_replacements(survey, name)
+        if any(replacement.discards_writes for replacement in begun):
+            # An interrupted run has already settled that these writes are discarded.
+            remedies.replacements += begun
+        elif _has_other_writes(name, volume, kept[0], inspector):
+            # This may be the only copy of the real data, even if it is damaged. The operator has to choose.
+            if decisions.survivor == name:
+                return None
+            if not is_given_up(survey, name, kept[0]):
+                _require_survivor(name, volume, kept, decisions, inspector)
+            remedies.replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
+        elif begun:
+            # From here on, the volume shows no write that the serving cluster lacks, so no choice is needed.
+            remedies.replacements += begun
+        elif reason:
+            remedies.replacements.append(Replacement(name, reason, old_id))
+        elif _can_start_help(survey, replica):
+            remedies.start.append(name)
+        else:
+            # Nothing blames the data, and a new member would meet an outside cause too.
+            unexplained.append(explain_failure(survey, replica))
+    refuse_if(unexplained, may_pass=True)
+    return remedies
+
+
+def _find_reason_to_replace(
+    replica: Replica, volume: Volume, serving: Replica, cluster: MemberList, decisions: Decisions
+) -> str:
+    """Return the fault of a member's data, or else the operator's request; empty if there is neither."""
+    fault = find_data_fault(replica, volume, cluster, has_writes=serving.revision > 1)
+    if fault:
+        return fault
+    if replica.name in decisions.replace:
+        return _REQUESTED
+    return ""
+
+
+def _find_begun_replacements(survey: Survey, name: str) -> list[Replacement]:
+    return [replacement for replacement in survey.replacements if replacement.pod == name]
+
+
+def _can_start_help(survey: Survey, replica: Replica) -> bool:
+    return needs_new_pod(survey, replica) or replica.log.is_out_of_space or is_waiting_needlessly(survey, replica)
 
 
 def _has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
@@ -147,6 +217,31 @@ def _require_survivor(
         finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
         volumes = {name: volume, kept[0].name: inspector.served(kept[0])}
         raise RefusalError([ask_among_volumes(finding, volumes, compare_choices(volumes, inspector))])
+
+
+def _has_alarm(replicas: Sequence[Replica], alarm: str) -> bool:
+    return any(replica.has_alarm(alarm) for replica in replicas)
+
+
+def _is_stuck_at_old_quota(survey: Survey, kept: Sequence[Replica], data: Volume) -> bool:
+    """Return whether the current keys fill the quota with which a pod was started.
+
+    The template has a higher quota, but the alarm keeps the new pods unready and stalls the rollout.
+    """
+    return any(is_full(data.live_size, survey.workload.settings(replica.name, replica.pod)) for replica in kept)
+
+
+def _check_start_script(survey: Survey, work: Work, kept: Sequence[Replica]) -> Iterator[Problem]:
+    """Yield a problem if a pod that this work starts could restore an old snapshot."""
+    # A new member has no data to lose, and Bitnami's start script restores nothing beside a healthy majority.
+    is_join_safe = not survey.has_restore_list and len(kept) >= quorum_of(len(survey.replicas))
+    if work.start or (work.replacements and not is_join_safe):
+        yield from check_start_without_quorum(survey)
+
+
+def _find_largest_size(kept: Sequence[Replica]) -> int:
+    """Return the size of the largest database that a new member could receive."""
+    return max(replica.status.db_bytes for replica in kept if replica.status)
 
 
 def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_size: int, inspector: Inspector) -> Work:

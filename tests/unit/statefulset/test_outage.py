@@ -10,7 +10,7 @@ from requorum.decisions import Decisions
 from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.facts.machine.disk import Room
 from requorum.statefulset.facts.volume import Volume
-from requorum.statefulset.rules.outage import check_no_greater_loss
+from requorum.statefulset.rules.rebuild import check_no_greater_loss
 from requorum.statefulset.rules.work import Forecast, Work
 from tests.unit.statefulset.builders import (
     EMPTY,

@@ -1,0 +1,94 @@
+"""Compare the volumes: which of them have a history that is discarded, and which has the newest data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import combinations
+
+from requorum.decisions import Decisions
+from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
+from requorum.etcd.storage.usage import Usage
+from requorum.facts.state.api import Member, MemberList
+from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.fence import find_given_up
+from requorum.statefulset.rules.members import (
+    ask_among_volumes,
+    compare_choices,
+)
+from requorum.statefulset.rules.probes import find_fatal_alarm
+from requorum.statefulset.rules.work import Inspector, RefusalError
+
+
+def find_full_usage(volumes: Mapping[str, Volume]) -> Usage | None:
+    """Return what fills the newest readable volume that has reached its quota."""
+    full = [volume for volume in volumes.values() if volume.usage and NOSPACE in volume.alarms]
+    if not full:
+        return None
+    return max(full, key=lambda volume: volume.revision).usage
+
+
+def find_discarded(
+    survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions, inspector: Inspector, *, is_restore: bool
+) -> tuple[str, ...]:
+    """Return the pods whose history is not the survivor's. Raises RefusalError if none is chosen among several."""
+    if is_restore:
+        return ()
+    written = [pod for pod, volume in volumes.items() if volume.has_writes]
+    given_up = find_given_up(survey, {pod: volumes[pod] for pod in written}, decisions)
+    written = [pod for pod in written if pod not in given_up]
+
+    conflicts = [set(pair) for pair in combinations(written, 2) if _are_in_conflict(survey, *pair, inspector)]
+    if (
+        find_fatal_alarm(survey, find_newest_alarms(volumes)) == CORRUPT
+    ):  # The rebuild clears the only sign of a difference.
+        readable = [pod for pod in written if not volumes[pod].damage]
+        conflicts += [set(pair) for pair in combinations(readable, 2) if _have_other_keys(*pair, inspector)]
+    if decisions.survivor in written:
+        return (*given_up, *(pod for pod in written if {decisions.survivor, pod} in conflicts))
+    if conflicts or len(survey.histories) > 1:
+        candidates = {pod: volumes[pod] for pod in written}
+        choices = compare_choices(_find_newest_of_each_history(candidates, conflicts), inspector)
+        raise RefusalError([ask_among_volumes("The volumes have different histories.", candidates, choices)])
+    return given_up
+
+
+def _find_newest_of_each_history(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]]) -> list[str]:
+    disputed = [pod for pod in volumes if any(pod in conflict for conflict in conflicts)]
+    newest: list[str] = []
+    for pod in sorted(disputed, key=lambda pod: (bool(volumes[pod].damage), -volumes[pod].highest_revision)):
+        if all({pod, other} in conflicts for other in newest):
+            newest.append(pod)
+    return newest
+
+
+def _are_in_conflict(survey: Survey, name: str, other: str, inspector: Inspector) -> bool:
+    fingerprints = {survey.replicas[pod].fingerprint for pod in (name, other)}
+    if None not in fingerprints:
+        return len(fingerprints) > 1
+    if (name in survey.fenced) != (other in survey.fenced):
+        return True
+    earlier = survey.rebuild
+    if earlier and earlier.stage == "stopping" and (name in earlier.discarded) != (other in earlier.discarded):
+        return True
+    return inspector.shares_history(name, other) is False
+
+
+def find_newest_volume(volumes: Mapping[str, Volume]) -> Volume:
+    return max(volumes.values(), key=lambda volume: (not volume.damage, volume.has_writes, volume.last))
+
+
+def find_newest_alarms(volumes: Mapping[str, Volume]) -> frozenset[str]:
+    """A member that is behind may still have an alarm that was disarmed."""
+    return find_newest_volume(volumes).alarms if volumes else frozenset()
+
+
+def _have_other_keys(name: str, other: str, inspector: Inspector) -> bool:
+    loss = inspector.compare_keys(name, other)
+    return bool(loss.doubt or loss.only_kept.count or loss.changed.count or loss.only_discarded.count)
+
+
+def find_newest_membership(volumes: Mapping[str, Volume]) -> MemberList:
+    newest = find_newest_volume(volumes)
+    members = (Member(one.id, one.name, one.peer_urls, one.client_urls, one.is_learner) for one in newest.members)
+    return MemberList(newest.cluster_id, tuple(members))

@@ -1,0 +1,244 @@
+"""Plan a new cluster from the volumes of the chosen history, or from a snapshot.
+
+Invariant: a rebuild is planned only if the operator has given the flags that its loss needs.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from requorum.audit.text import plural
+from requorum.decisions import UNDECIDED, Decisions
+from requorum.diagnosis.preflight.capacity import NOSPACE
+from requorum.diagnosis.preflight.space import SEGMENT, Place, check_room
+from requorum.diagnosis.wording import lines, rerun_with
+from requorum.problems import Evidence, Problem
+from requorum.statefulset.facts.lineage import list_old_ids
+from requorum.statefulset.facts.marker import Rebuild, Replacement
+from requorum.statefulset.facts.patroni import pack_clusters
+from requorum.statefulset.facts.survey import Replica, Survey
+from requorum.statefulset.facts.volume import Volume
+from requorum.statefulset.rules.fence import choose_new_members, fence_after_rebuild
+from requorum.statefulset.rules.histories import (
+    find_full_usage,
+    find_newest_alarms,
+    find_newest_membership,
+    find_newest_volume,
+)
+from requorum.statefulset.rules.members import (
+    Examined,
+    check_strangers,
+)
+from requorum.statefulset.rules.probes import may_be_killed_for
+from requorum.statefulset.rules.quota import is_full
+from requorum.statefulset.rules.repair import check_live_size
+from requorum.statefulset.rules.traps import (
+    check_scaling,
+    check_volume_room,
+)
+from requorum.statefulset.rules.work import Forecast, Inspector, RefusalError, Work, refuse_if
+
+
+@dataclass(frozen=True)
+class RebuildInput:
+    """What the volumes contain, and which of that is to survive."""
+
+    examined: Examined
+    sources: Mapping[str, Volume]
+    """The volumes that have writes and are not discarded."""
+    discarded: tuple[str, ...]
+    """The pods that have another history than the chosen one."""
+    fatal_alarm: str
+    """See `Work.fatal_alarm`."""
+    request: str
+    """See `Rebuild.request`."""
+
+
+@dataclass(frozen=True)
+class _SpacePlan:
+    """How the new cluster gets below its quota. The flags are those of `Work`."""
+
+    restored_size: int
+    frees_space: bool = False
+    compacts_snapshot: bool = False
+
+
+def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, inspector: Inspector, name: str) -> Work:
+    """Return the work that restores a new cluster into the volumes. Raises RefusalError."""
+    volumes = inputs.examined.volumes
+    refuse_if(check_scaling(survey.workload))
+    if inputs.sources:
+        refuse_if(check_strangers(survey, find_newest_membership(inputs.sources).members, decisions))
+    mounted = _require_mounted_pods(survey, volumes)
+
+    forecast = inspector.forecast(tuple(inputs.sources), decisions)
+    forecast = _add_loss_since_fence(survey, inputs.sources, forecast)
+    space = _plan_space(survey, inputs, survey.replicas[mounted[0]], forecast.size)
+    problems = list(check_accepted(forecast, decisions))
+    problems += _check_restorable(survey, volumes, forecast, space.restored_size)
+    refuse_if(problems)
+
+    members = _choose_members(survey, inputs, mounted)
+    pods = tuple(pod for pod in members if pod in mounted)
+    rebuild = Rebuild(
+        name=name,
+        pods=pods,
+        sources=tuple(inputs.sources),
+        discarded=inputs.discarded,
+        request=inputs.request,
+        loss=_describe_loss(forecast, inputs.discarded),
+        old_ids=list_old_ids(survey, volumes),
+    )
+    rebuild = _protect_patroni(rebuild, forecast, decisions, inspector)
+    work = Work(
+        rebuild=_continue_begun_rebuild(survey, rebuild),
+        forecast=forecast,
+        start=pods,
+        frees_space=space.frees_space,
+        compacts_snapshot=space.compacts_snapshot,
+        fatal_alarm=inputs.fatal_alarm,
+        usage=find_full_usage(inputs.sources),
+        replacements=tuple(Replacement(pod, "It has no volume yet.") for pod in members if pod not in pods),
+        kept=pods,
+        lost=tuple(pod for pod in survey.replicas if pod not in members),
+    )
+    return fence_after_rebuild(survey, work)
+
+
+def _require_mounted_pods(survey: Survey, volumes: Mapping[str, Volume]) -> list[str]:
+    """Return the pods that have a volume to restore into. Raises RefusalError if there is none."""
+    mounted = [pod for pod, volume in volumes.items() if volume.listing]
+    if not mounted:
+        patch = json.dumps({"spec": {"replicas": len(survey.replicas) - len(survey.fenced)}})
+        scale = survey.target.command("patch", f"statefulset/{survey.workload.name}", "-p", patch)
+        remedy = lines("Let the StatefulSet create its claims, and then restore a snapshot:", scale)
+        raise RefusalError([Problem("claim-pending", "", "No member has a volume.", remedy)])
+    return mounted
+
+
+def _add_loss_since_fence(survey: Survey, sources: Mapping[str, Volume], forecast: Forecast) -> Forecast:
+    """Require `--accept-loss` if every source is fenced. Such volumes cannot show what the later cluster wrote."""
+    fence = survey.workload.fence
+    if fence and sources and set(sources) <= set(fence.pods):
+        later_writes = "This data is from before the fence. Every write since then is lost."
+        needs = forecast.needs | Decisions(accept_loss=True)
+        forecast = replace(forecast, losses=(*forecast.losses, later_writes), needs=needs)
+    return forecast
+
+
+def _plan_space(survey: Survey, inputs: RebuildInput, first: Replica, snapshot_size: int) -> _SpacePlan:
+    """Decide whether old revisions are dropped, and when. Raises RefusalError if that cannot end a fatal alarm."""
+    if not _is_quota_reached(inputs, first, snapshot_size):
+        return _SpacePlan(snapshot_size)
+    if not may_be_killed_for(NOSPACE, survey.workload.container):
+        return _SpacePlan(snapshot_size, frees_space=True)
+
+    # A probe may stop etcd before a defragmentation ends, so the members have to start below their quota.
+    restored_size = snapshot_size
+    if inputs.sources and not inputs.request:
+        newest = find_newest_volume(inputs.sources)
+        if inputs.fatal_alarm:
+            refuse_if(check_live_size(first, newest, can_delete_keys=False))
+        if not newest.damage:
+            restored_size = newest.live_size
+    return _SpacePlan(restored_size, compacts_snapshot=True)
+
+
+def _is_quota_reached(inputs: RebuildInput, first: Replica, snapshot_size: int) -> bool:
+    if is_full(snapshot_size, first.settings, had_alarm=NOSPACE in find_newest_alarms(inputs.sources)):
+        return True
+    # A large write raises the alarm well below the quota.
+    return inputs.fatal_alarm == NOSPACE and not inputs.request
+
+
+def _choose_members(survey: Survey, inputs: RebuildInput, mounted: list[str]) -> Sequence[str]:
+    """Return the pods of the new cluster. If no data lists the old voters, every pod counts as one."""
+    intact = [pod for pod, volume in inputs.sources.items() if not volume.damage]
+    old_voters = 0
+    if inputs.sources:
+        old_voters = len(find_newest_membership(inputs.sources).voters)
+    return choose_new_members(survey, inputs.examined.lost, mounted, intact, old_voters or len(survey.replicas))
+
+
+def _describe_loss(forecast: Forecast, discarded: Sequence[str]) -> str:
+    """Return the whole loss. The forecast was made without the discarded volumes."""
+    losses = list(forecast.losses)
+    if discarded:
+        losses.append(f"Writes that only {', '.join(discarded)} had are discarded.")
+    return lines(*losses) or "None. The volumes have no write that the new cluster will lack."
+
+
+def _protect_patroni(rebuild: Rebuild, forecast: Forecast, decisions: Decisions, inspector: Inspector) -> Rebuild:
+    """Add Patroni's clusters to a rebuild that loses writes. Raises RefusalError if their elections are unsafe.
+
+    Outdated keys could make Patroni promote a former primary.
+    """
+    loses_writes = bool(forecast.losses or rebuild.discarded)
+    if not loses_writes or not forecast.patroni:
+        return rebuild
+    prospect = inspector.ask_patroni(forecast.patroni, rebuild.pods[0], decisions)
+    refuse_if(prospect.problems)
+    return replace(rebuild, patroni=pack_clusters(prospect.clusters))
+
+
+def find_begun_rebuild(survey: Survey) -> Rebuild | None:
+    """Return the rebuild of an earlier run that has not begun to install its data."""
+    if survey.rebuild and survey.rebuild.stage == "stopping":
+        return survey.rebuild
+    return None
+
+
+def _continue_begun_rebuild(survey: Survey, rebuild: Rebuild) -> Rebuild:
+    """Keep the identity of an interrupted rebuild, after which the directory on each volume is named."""
+    begun = find_begun_rebuild(survey)
+    if begun is None:
+        return rebuild
+    return replace(rebuild, name=begun.name, restored=begun.restored)
+
+
+def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem]:
+    if decisions | forecast.needs == decisions | UNDECIDED:
+        return
+    headline = f"A cluster with {plural(forecast.key_count, 'key')} at revision {forecast.revision} can be restored."
+    summary = lines(headline, *forecast.losses, *forecast.notes)
+    remedy = f"The old data is copied and moved aside first. To accept the loss, {rerun_with(forecast.needs)}."
+    if forecast.sha256:
+        yield Problem("restore-would-lose-data", "", summary, remedy, forecast.needs, Evidence.OPERATOR_REQUEST)
+    else:
+        yield Problem("replay-would-lose-data", "", summary, remedy, forecast.needs, Evidence.DAMAGED_DATA)
+
+
+def _check_restorable(
+    survey: Survey, volumes: Mapping[str, Volume], forecast: Forecast, restored_size: int
+) -> Iterator[Problem]:
+    for name, volume in volumes.items():
+        if (listing := volume.listing) is None:
+            continue
+        needed = restored_size + 2 * SEGMENT
+        yield from check_volume_room(survey.replicas[name], listing.room, needed - listing.staged, "the restored data")
+        place = Place(name, "The ephemeral storage of its node", listing.work_room, advice="")
+        yield from check_room("snapshot-no-space", place, forecast.size + 2 * SEGMENT, "the snapshot")
+        if not listing.can_restore:
+            summary = f"Its image has etcd {listing.version} without etcdutl, which alone can restore a snapshot."
+            yield Problem("etcdutl-missing", name, summary, "Give the StatefulSet an image that has it, and rerun.")
+
+
+def check_no_greater_loss(confirmed: Forecast, stopped: Forecast, *, was_serving: bool) -> list[Problem]:
+    """Return a problem if the stopped volumes lose more than the operator has confirmed."""
+    discards_more = stopped.highest_revision - stopped.revision > confirmed.highest_revision - confirmed.revision
+    has_new_loss = len(stopped.losses) > len(confirmed.losses) or (discards_more and bool(stopped.losses))
+    if was_serving and confirmed.losses:  # That confirmation has said that the later writes are lost too.
+        has_new_loss = False
+    has_less = (stopped.revision, stopped.key_count) < (confirmed.revision, confirmed.key_count)
+    if not has_less and not has_new_loss:
+        return []
+    summary = lines(
+        f"You confirmed revision {confirmed.revision}. The stopped volumes give {stopped.revision}, with a greater loss.",
+        *stopped.losses,
+    )
+    remedy = (
+        "No data was changed, and etcd is stopped. Rerun to confirm the new loss, or roll back with `requorum abort`."
+    )
+    return [Problem("verdict-changed", "", summary, remedy)]
