@@ -141,44 +141,146 @@ def _other_urls(facts: HostFacts, address: str, network: _Network) -> Move | Non
     return Move((), advertised[0], conf, is_reachable=is_reachable)
 
 
+@dataclass(frozen=True)
+class _AddressChange:
+    """The addresses and names of a member that the member list no longer leads to."""
+
+    listed: list[str]
+    """Those of its peer URLs in the member list."""
+    unbound: list[str]
+    """Those on which etcd is to listen, and that the host does not have."""
+    edited: list[str]
+    """Those that its settings advertise instead, and that do lead to the host."""
+
+    @property
+    def old(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys((*self.listed, *self.unbound)))
+
+    @property
+    def is_inferred(self) -> bool:
+        """Neither an edit nor a failure to bind confirms that a listed address is gone."""
+        return bool(self.listed) and not self.edited and set(self.listed).isdisjoint(self.unbound)
+
+
 def _lost_address(facts: HostFacts, address: str, network: _Network, *, stalled: bool) -> Move | None:
-    conf, own = facts.conf, _own_entry(facts)
-    listed, advertised = _hosts(own.peer_urls if own else ()), _hosts(conf.peer_urls)
-    unbound = [] if facts.api.is_healthy else missing_listen_addresses(facts)
-    if facts.marker and set(advertised) <= set(unbound) and listed == [_new_address([address], network)]:
-        listed = []  # An interrupted run has corrected the member list, but not yet the settings.
-    at_ssh = {address, *network.addresses_of(address)}
-    if any(network.has(host) or (host in at_ssh and host not in unbound) for host in listed):
+    """Return the move of a member whose host has lost an address; None if there is too little evidence of that."""
+    change = _find_address_change(facts, address, network)
+    if change is None or not _has_evidence_of_move(facts, change, stalled=stalled):
         return None
-    edited = [
-        host for host in advertised if host not in (*listed, *unbound) and (network.external(host) or host in at_ssh)
-    ]
-    is_inferred = False
-    if not listed:
-        if not unbound:
-            return None
-    elif not edited:
-        # A name may fail to resolve for a while, and is corrected in DNS.
-        if facts.api.is_healthy or not all(map(is_address, listed)):
-            return None
-        is_inferred = not set(listed) & set(unbound)
-        if is_inferred and not (stalled and _has_run(facts) and own and set(own.peer_urls) & set(conf.peer_urls)):
-            return None
-    old = tuple(dict.fromkeys((*listed, *unbound)))
-    for_clients = _hosts(own.client_urls if own else ())
-    dropped = tuple(
-        one for one in for_clients if is_address(one) and not network.has(one) and one not in _hosts(conf.client_urls)
+    move = Move(
+        old=change.old,
+        new="",
+        written=facts.conf,
+        cannot_bind=bool(change.unbound),
+        is_inferred=change.is_inferred,
+        old_for_clients=_find_dropped_client_addresses(facts, network),
     )
-    move = Move(old, "", conf, cannot_bind=bool(unbound), is_inferred=is_inferred, old_for_clients=dropped)
-    outdated = [] if facts.api.is_healthy else [host for host in _configured_hosts(conf) if host in old]
-    if not outdated:
-        return replace(move, new=edited[0]) if edited else None
-    new = _new_address(edited or [address], network)
-    # Two lost addresses, or a lost one next to one that stayed, belong to different networks.
-    if not new or len([host for host in outdated if is_address(host)]) > 1 or (not edited and new in for_clients):
-        return move
-    values = {setting: _readdressed(conf.get(setting), old, new) for setting in ADDRESS_SETTINGS}
-    return replace(move, new=new, settings={name: value for name, value in values.items() if value != conf.get(name)})
+    outdated = _find_outdated_hosts(facts, change.old)
+    if not outdated:  # The settings need no edit, so at most the member list has to follow them.
+        if change.edited:
+            return replace(move, new=change.edited[0])
+        return None
+    new = _new_address(change.edited or [address], network)
+    if not new or _has_several_networks(facts, change, outdated, new):
+        return move  # The new address stays unknown, because it would be a guess.
+    return replace(move, new=new, settings=_readdress_settings(facts.conf, change.old, new))
+
+
+def _find_address_change(facts: HostFacts, address: str, network: _Network) -> _AddressChange | None:
+    """Compare the member list and the settings with the host. Returns None if a listed address still leads to it."""
+    unbound: list[str] = []
+    if not facts.api.is_healthy:
+        unbound = missing_listen_addresses(facts)
+    listed = _find_listed_peer_hosts(facts, address, network, unbound)
+    # The host was reached at the inventory's address, although behind NAT no interface has that address.
+    reached_at = {address, *network.addresses_of(address)} - set(unbound)
+    if any(network.has(host) or host in reached_at for host in listed):
+        return None
+    edited = []
+    for host in _hosts(facts.conf.peer_urls):
+        if host not in (*listed, *unbound) and (network.external(host) or host in reached_at):
+            edited.append(host)
+    return _AddressChange(listed, unbound, edited)
+
+
+def _find_listed_peer_hosts(facts: HostFacts, address: str, network: _Network, unbound: Collection[str]) -> list[str]:
+    """Return the hosts of the member's listed peer URLs, unless a recovery has already put the new one there."""
+    own = _own_entry(facts)
+    if own is None:
+        return []
+    listed = _hosts(own.peer_urls)
+    advertised = _hosts(facts.conf.peer_urls)
+    if facts.marker and set(advertised) <= set(unbound) and listed == [_new_address([address], network)]:
+        return []  # An interrupted run has corrected the member list, but not yet the settings.
+    return listed
+
+
+def _has_evidence_of_move(facts: HostFacts, change: _AddressChange, *, stalled: bool) -> bool:
+    # Without a listed address, as on an emptied host, only an address that etcd cannot bind shows a move.
+    if not change.listed:
+        return bool(change.unbound)
+    # Someone has already given the settings an address of this host.
+    if change.edited:
+        return True
+    # A healthy member is in contact with its peers as it is.
+    if facts.api.is_healthy:
+        return False
+    # A name may fail to resolve for a while, and is corrected in DNS.
+    if not all(map(is_address, change.listed)):
+        return False
+    # The settings would also fit a host behind NAT. The member must have run with them, in a majority without a leader.
+    if change.is_inferred:
+        return stalled and _has_run(facts) and _is_advertising_listed_url(facts)
+    return True
+
+
+def _is_advertising_listed_url(facts: HostFacts) -> bool:
+    own = _own_entry(facts)
+    return own is not None and not set(own.peer_urls).isdisjoint(facts.conf.peer_urls)
+
+
+def _find_listed_client_hosts(facts: HostFacts) -> list[str]:
+    own = _own_entry(facts)
+    if own is None:
+        return []
+    return _hosts(own.client_urls)
+
+
+def _find_dropped_client_addresses(facts: HostFacts, network: _Network) -> tuple[str, ...]:
+    """Return the listed client addresses that the host neither has nor advertises. Clients must stop using them."""
+    dropped = []
+    for host in _find_listed_client_hosts(facts):
+        if is_address(host) and not network.has(host) and host not in _hosts(facts.conf.client_urls):
+            dropped.append(host)
+    return tuple(dropped)
+
+
+def _find_outdated_hosts(facts: HostFacts, old: Collection[str]) -> list[str]:
+    """Return the old addresses and names that are still in the settings. A healthy member's settings are left alone."""
+    if facts.api.is_healthy:
+        return []
+    return [host for host in _configured_hosts(facts.conf) if host in old]
+
+
+def _has_several_networks(facts: HostFacts, change: _AddressChange, outdated: Iterable[str], new: str) -> bool:
+    """Return whether the host has lost two addresses, or one next to one that stayed.
+
+    Those belong to different networks, so one address cannot stand for both.
+    """
+    lost_addresses = [host for host in outdated if is_address(host)]
+    if len(lost_addresses) > 1:
+        return True
+    return not change.edited and new in _find_listed_client_hosts(facts)
+
+
+def _readdress_settings(conf: EtcdConfig, old: Collection[str], new: str) -> dict[str, str]:
+    """Return the new value of each setting that has an old address."""
+    settings = {}
+    for setting in ADDRESS_SETTINGS:
+        value = _readdressed(conf.get(setting), old, new)
+        if value != conf.get(setting):
+            settings[setting] = value
+    return settings
 
 
 def is_stalled(reached: Collection[HostFacts]) -> bool:

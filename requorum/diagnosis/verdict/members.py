@@ -270,50 +270,111 @@ def classify(
 
 def classify_quorum(hosts: Hosts) -> Quorum:
     """Classify the members that the running cluster lists. At least one host must be healthy."""
-    inventory, survey, healthy = hosts.inventory, hosts.survey, hosts.staying or hosts.healthy
-    leader = next((f for f in healthy if f.api.status and f.api.status.leader == f.api.status.member_id), healthy[0])
-    anchor = next(iter([f for f in healthy if f.own_marker] or [f for f in healthy if f.forced_by]), leader)
-    listed = {f.name: f.api.members for f in healthy if f.api.members is not None}[anchor.name]
+    # A member that is about to be replaced speaks for the cluster only if no other is healthy.
+    healthy = hosts.staying or hosts.healthy
+    leader = _find_leader(healthy)
+    anchor = _find_recovery_survivor(healthy) or leader
+    member_lists = {facts.name: facts.api.members for facts in healthy if facts.api.members is not None}
+    listed = member_lists[anchor.name]
     is_written = anchor.api.status is None or anchor.api.status.revision > 1
-    has_marker = any(f.marker for f in hosts.reached)
-    is_repair = any(f.marker and f.marker.repairs and not f.marker.forces for f in hosts.reached)
-
-    def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
-        if is_unannounced(member) and not _is_host_for(member, host, facts) and not accepts_connections(member, survey):
-            return MemberState.NEVER_STARTED
-        if facts is None:
-            return _unreached_state(member, host, hosts)
-        # A host that still has a removed member's data may already be listed as a new member.
-        if host in hosts.replaced and own_id(facts) in (None, member.id):
-            return MemberState.REPLACED
-        if facts in hosts.healthy:
-            return MemberState.HEALTHY
-        if not member.client_urls and host not in hosts.having(Standing.APART):
-            return MemberState.JOINING
-        if can_follow(facts, member, listed, written=is_written):
-            has_fault = is_repair and (is_to_start(facts) or has_failed(facts) or check_running([facts], hosts.current))
-            is_unfinished = (has_marker or facts.unit.fenced) and not (has_fault or facts.hung_process)
-            in_recovery = is_unfinished or member.is_learner or facts.move is not None
-            return MemberState.JOINING if in_recovery else MemberState.INTACT
-        if has_damaged_data(facts, inventory) and not member.is_learner:
-            return MemberState.DAMAGED
-        return MemberState.NO_USABLE_DATA
-
-    located = [_locate(member, inventory, survey) for member in listed.members]
-    classified = [ClassifiedMember(*found, state_of(*found)) for found in located]
-    clears_alarm = FREE_SPACE in hosts.means.repairs or anchor.forced or anchor.needs_verification
     return Quorum(
         hosts=hosts,
         anchor=anchor,
         leader=leader,
         listed=listed,
-        members=tuple(
-            replace(m, host="", facts=None) if m.state is MemberState.NEVER_STARTED else m for m in classified
-        ),
+        members=tuple(_classify_member(member, hosts, listed, is_written=is_written) for member in listed.members),
         is_written=is_written,
-        has_marker=has_marker,
-        out_of_space=() if clears_alarm else tuple(hosts_with_alarm(healthy, "NOSPACE")),
+        has_marker=_has_marker(hosts),
+        out_of_space=_find_out_of_space(hosts, healthy, anchor),
     )
+
+
+def _find_leader(healthy: list[HostFacts]) -> HostFacts:
+    """Return the leader's host, or the first one if the leader's is not among them."""
+    for facts in healthy:
+        status = facts.api.status
+        if status and status.leader == status.member_id:
+            return facts
+    return healthy[0]
+
+
+def _find_recovery_survivor(healthy: list[HostFacts]) -> HostFacts | None:
+    """Return the host that its marker names as the survivor, or else one that a recovery has forced."""
+    for facts in healthy:
+        if facts.own_marker:
+            return facts
+    for facts in healthy:
+        if facts.forced_by:
+            return facts
+    return None
+
+
+def _has_marker(hosts: Hosts) -> bool:
+    return any(facts.marker for facts in hosts.reached)
+
+
+def _find_out_of_space(hosts: Hosts, healthy: list[HostFacts], anchor: HostFacts) -> tuple[str, ...]:
+    """Return the hosts with a NOSPACE alarm, unless a repair or the rest of a forced start is going to clear it."""
+    if FREE_SPACE in hosts.means.repairs or anchor.forced or anchor.needs_verification:
+        return ()
+    return tuple(hosts_with_alarm(healthy, "NOSPACE"))
+
+
+def _classify_member(member: Member, hosts: Hosts, listed: MemberList, *, is_written: bool) -> ClassifiedMember:
+    """Classify one member of a cluster that has quorum. The first rule that applies wins."""
+    _, host, facts = _locate(member, hosts.inventory, hosts.survey)
+    if _is_abandoned(member, host, facts, hosts.survey):
+        return ClassifiedMember(member, "", None, MemberState.NEVER_STARTED)
+    if facts is None:
+        state = _unreached_state(member, host, hosts)
+    elif host in hosts.replaced and own_id(facts) in (None, member.id):
+        # The ID matters, because a host that still has a removed member's data may already be listed as a new member.
+        state = MemberState.REPLACED
+    elif facts in hosts.healthy:
+        state = MemberState.HEALTHY
+    elif not member.client_urls and host not in hosts.having(Standing.APART):
+        # A member publishes its client URLs when it first starts, so this one was only added.
+        state = MemberState.JOINING
+    else:
+        state = _classify_by_data(member, facts, hosts, listed, is_written=is_written)
+    return ClassifiedMember(member, host, facts, state)
+
+
+def _is_abandoned(member: Member, host: str, facts: HostFacts | None, survey: Survey) -> bool:
+    """Return whether a member has never started, no host can start it, and nothing responds at its URLs."""
+    return is_unannounced(member) and not _is_host_for(member, host, facts) and not accepts_connections(member, survey)
+
+
+def _classify_by_data(
+    member: Member, facts: HostFacts, hosts: Hosts, listed: MemberList, *, is_written: bool
+) -> MemberState:
+    """Return the state of a member that does not respond. It keeps its data if it can follow the leader with that."""
+    if can_follow(facts, member, listed, written=is_written):
+        # A start is not enough for these: a learner has to be promoted, and a moved member needs its new URLs.
+        if _is_awaiting_recovery(facts, hosts) or member.is_learner or facts.move is not None:
+            return MemberState.JOINING
+        return MemberState.INTACT
+    # A voter's unreadable data may have the only copy of a write. No commit depends on a learner.
+    if has_damaged_data(facts, hosts.inventory) and not member.is_learner:
+        return MemberState.DAMAGED
+    return MemberState.NO_USABLE_DATA
+
+
+def _is_awaiting_recovery(facts: HostFacts, hosts: Hosts) -> bool:
+    """Return whether an unfinished recovery explains why a member is down, rather than a fault of its own."""
+    if _is_repair_unfinished(hosts) and _has_own_fault(facts, hosts):
+        return False
+    if facts.hung_process:
+        return False
+    return _has_marker(hosts) or facts.unit.fenced
+
+
+def _is_repair_unfinished(hosts: Hosts) -> bool:
+    return any(facts.marker and facts.marker.repairs and not facts.marker.forces for facts in hosts.reached)
+
+
+def _has_own_fault(facts: HostFacts, hosts: Hosts) -> bool:
+    return is_to_start(facts) or has_failed(facts) or bool(check_running([facts], hosts.current))
 
 
 def classify_outage(hosts: Hosts) -> Outage:

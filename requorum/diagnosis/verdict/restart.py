@@ -7,7 +7,7 @@ A reverted disk breaks that guarantee, so data that shows later commits is repla
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from requorum.decisions import Decisions
@@ -83,41 +83,127 @@ class ChosenForce:
     """Why those members do not serve. The forced start may leave that as it is."""
 
 
+@dataclass(frozen=True)
+class _MemberChanges:
+    """What becomes of the hosts and members that are not part of the restarted quorum. See `Restart`."""
+
+    others: set[str]
+    joiners: set[str]
+    removals: tuple[Member, ...]
+
+
 def plan_restart(outage: Outage) -> Restart | None:
     """Return how to restart the cluster; None if this run has no start left that could help. See `check_forceable`."""
-    hosts, inventory = outage.hosts, outage.hosts.inventory
+    hosts = outage.hosts
+    # An emptied voter that has rejoined was not fenced first, as the invariant requires. A confirmed force is resumed.
     if hosts.rejoined or _is_force_confirmed(outage):
         return None
-    listed, kept = MemberList(0, tuple(outage.newest.members)), _find_startable(outage)
+
+    # These voters keep their data. One that has moved counts for the quorum only if its peers can still find it.
+    kept = _find_startable(outage)
     keeping = {facts.name for facts in kept.values()}
     members = keeping & without_moved(outage).intact
     in_order = in_start_order(facts for facts in hosts.current if facts.name in members)
-    stopped = [facts for facts in in_order if is_to_start(facts)]
-    if not stopped or len(members) < outage.quorum or not _has_named_data(hosts, members):
+    stopped = list(filter(is_to_start, in_order))
+    if not stopped or len(members) < outage.quorum or _is_overruled_by_survivor(outage, in_order):
         return None
-    if hosts.inventory.decisions.survivor and len(members) - sum(map(has_start_failed, in_order)) < outage.quorum:
-        return None
-    unknown = outage.having(MemberState.UNKNOWN)
+
     ahead = _find_later_commits(hosts, keeping)
-    learners = {id_: name for id_, name in _find_learners(hosts, listed).items() if name not in ahead}
-    keeping |= set(learners.values())
-    staying = {*kept, *learners, *(voter.member.id for voter in unknown)}
-    removals = tuple(member for member in listed.members if member.id not in staying)
+    changes = _plan_member_changes(outage, kept, members, ahead)
+    problems = _check_members(outage, in_order, stopped)
+    problems += _check_unreachable_voters(outage, changes)
+    problems += _check_later_commits(hosts, ahead)
+    return Restart(
+        survivor=_choose_survivor(hosts, in_order),
+        members=members,
+        to_start=tuple(facts.name for facts in stopped),
+        others=changes.others,
+        joiners=changes.joiners,
+        removals=changes.removals,
+        problems=problems,
+        ahead=tuple(ahead),
+        loss=_describe_loss(ahead, in_order, outage.quorum),
+    )
+
+
+def _is_overruled_by_survivor(outage: Outage, members: list[HostFacts]) -> bool:
+    """Return whether the operator's choice of a survivor rules out a restart of this majority."""
+    # The restarted cluster would lack the data that the operator wants to keep.
+    if not _has_named_data(outage.hosts, {facts.name for facts in members}):
+        return True
+    if not outage.hosts.inventory.decisions.survivor:
+        return False
+    # With `--survivor`, the quorum must not depend on a start that has already failed.
+    not_failed = [facts for facts in members if not has_start_failed(facts)]
+    return len(not_failed) < outage.quorum
+
+
+def _plan_member_changes(
+    outage: Outage, kept: Mapping[int, HostFacts], members: set[str], ahead: Collection[str]
+) -> _MemberChanges:
+    """Remove the members that do not keep their data, and let the reached hosts outside the quorum join."""
+    hosts = outage.hosts
+    listed = MemberList(0, tuple(outage.newest.members))
+    keeping = {facts.name for facts in kept.values()}
+    staying_ids = set(kept)
+    # An intact learner keeps its data too, unless it has commits that the restarted cluster lacks.
+    for member_id, name in _find_learners(hosts, listed).items():
+        if name not in ahead:
+            keeping.add(name)
+            staying_ids.add(member_id)
+    # An unreachable voter may be running, so it stays until it is declared lost.
+    for voter in outage.having(MemberState.UNKNOWN):
+        staying_ids.add(voter.member.id)
+
     others = {facts.name for facts in hosts.reached} - keeping
-    joiners = {name for name in others if may_join(inventory, name)} | (keeping - members)
-    problems = [problem for facts in stopped for problem in check_startable(facts)]
+    joining_as_new = {name for name in others if may_join(hosts.inventory, name)}
+    joining_with_data = keeping - members
+    removals = tuple(member for member in listed.members if member.id not in staying_ids)
+    return _MemberChanges(others, joining_as_new | joining_with_data, removals)
+
+
+def _check_members(outage: Outage, members: list[HostFacts], stopped: list[HostFacts]) -> list[Problem]:
+    """Return what would keep these members from forming a quorum once the stopped ones are started."""
+    running = [facts for facts in members if facts not in stopped]
+    problems: list[Problem] = []
+    for facts in stopped:
+        problems += check_startable(facts)
     if problems:  # The members' disks fill up together, and the operator should learn of all at once.
-        problems += [problem for facts in in_order if facts not in stopped for problem in check_not_full(facts)]
-    problems += _check_starts_help(outage, in_order)
-    problems += [problem for facts in in_order if facts not in stopped for problem in check_certificates(facts)]
-    if removals or joiners or not _are_down(unknown, outage.survey):
-        problems += [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
-    survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == inventory.etcd.survivor))
-    problems += [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
-    loss = lines(*(f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()))
-    loss = lines(loss, _describe_copies(in_order, outage.quorum)) or NO_LOSS
-    to_start = tuple(facts.name for facts in stopped)
-    return Restart(survivor.name, members, to_start, others, joiners, removals, problems, tuple(ahead), loss)
+        for facts in running:
+            problems += check_not_full(facts)
+    problems += _check_starts_help(outage, members)
+    # A started member cannot form a quorum with a running one whose certificates are invalid.
+    for facts in running:
+        problems += check_certificates(facts)
+    return problems
+
+
+def _check_unreachable_voters(outage: Outage, changes: _MemberChanges) -> list[Problem]:
+    """Ask for a decision about the unreachable voters, unless their hosts are down and the run only starts members."""
+    unknown = outage.having(MemberState.UNKNOWN)
+    if not changes.removals and not changes.joiners and _are_down(unknown, outage.survey):
+        return []
+    return [unreachable_member_problem(voter.member, voter.host, outage.survey) for voter in unknown]
+
+
+def _check_later_commits(hosts: Hosts, ahead: Mapping[str, str]) -> list[Problem]:
+    """Ask before a host is replaced that may have the only copy of committed writes."""
+    return [_ahead_problem(name, gap) for name, gap in ahead.items() if not _is_loss_accepted(hosts, name)]
+
+
+def _choose_survivor(hosts: Hosts, in_order: list[HostFacts]) -> str:
+    """Return the survivor of an unfinished recovery, or else the named one, or else the first in the start order.
+
+    This chooses no data. All of these members keep theirs, and Raft elects the leader.
+    """
+    named = hosts.inventory.etcd.survivor
+    survivor = max(in_order, key=lambda facts: (bool(facts.own_marker), facts.name == named))
+    return survivor.name
+
+
+def _describe_loss(ahead: Mapping[str, str], members: list[HostFacts], quorum: int) -> str:
+    gaps = [f"{name}: {gap} The writes in between are lost." for name, gap in ahead.items()]
+    return lines(lines(*gaps), _describe_copies(members, quorum)) or NO_LOSS
 
 
 def check_forceable(outage: Outage) -> list[Problem]:
