@@ -32,25 +32,35 @@ def find_discarded(
     survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions, inspector: Inspector, *, is_restore: bool
 ) -> tuple[str, ...]:
     """Return the pods whose history is not the survivor's. Raises RefusalError if none is chosen among several."""
-    if is_restore:
+    if is_restore:  # The snapshot replaces every history, so there is none to choose.
         return ()
-    written = [pod for pod, volume in volumes.items() if volume.has_writes]
-    given_up = find_given_up(survey, {pod: volumes[pod] for pod in written}, decisions)
-    written = [pod for pod in written if pod not in given_up]
+    written = {pod: volume for pod, volume in volumes.items() if volume.has_writes}
+    # The run that set the fence has already chosen against these pods.
+    given_up = find_given_up(survey, written, decisions)
+    candidates = {pod: volume for pod, volume in written.items() if pod not in given_up}
+    conflicts = _find_conflicts(survey, volumes, list(candidates), inspector)
 
-    conflicts = [set(pair) for pair in combinations(written, 2) if _are_in_conflict(survey, *pair, inspector)]
-    if (
-        find_fatal_alarm(survey, find_newest_alarms(volumes)) == CORRUPT
-    ):  # The rebuild clears the only sign of a difference.
-        readable = [pod for pod in written if not volumes[pod].damage]
-        conflicts += [set(pair) for pair in combinations(readable, 2) if _have_other_keys(*pair, inspector)]
-    if decisions.survivor in written:
-        return (*given_up, *(pod for pod in written if {decisions.survivor, pod} in conflicts))
+    # The survivor's data is kept, and so is that of every pod that does not contradict it.
+    if decisions.survivor in candidates:
+        contradicting = [pod for pod in candidates if {decisions.survivor, pod} in conflicts]
+        return (*given_up, *contradicting)
+    # Only the operator chooses between histories. Even the one with the higher revision may be a new cluster.
     if conflicts or len(survey.histories) > 1:
-        candidates = {pod: volumes[pod] for pod in written}
         choices = compare_choices(_find_newest_of_each_history(candidates, conflicts), inspector)
         raise RefusalError([ask_among_volumes("The volumes have different histories.", candidates, choices)])
     return given_up
+
+
+def _find_conflicts(
+    survey: Survey, volumes: Mapping[str, Volume], pods: Sequence[str], inspector: Inspector
+) -> list[set[str]]:
+    """Return the pairs of these pods whose data cannot both be kept."""
+    conflicts = [set(pair) for pair in combinations(pods, 2) if _are_in_conflict(survey, *pair, inspector)]
+    # The rebuild clears this alarm, which may be the only sign of a difference. The keys are therefore compared too.
+    if find_fatal_alarm(survey, find_newest_alarms(volumes)) == CORRUPT:
+        readable = [pod for pod in pods if not volumes[pod].damage]
+        conflicts += [set(pair) for pair in combinations(readable, 2) if _have_other_keys(*pair, inspector)]
+    return conflicts
 
 
 def _find_newest_of_each_history(volumes: Mapping[str, Volume], conflicts: Sequence[set[str]]) -> list[str]:
