@@ -66,12 +66,12 @@ def reconfigure(lab: Lab, changes: Settings) -> None:
     lab.wait_healthy()
 
 
-def recover(lab: Lab, writes: list[Write], *arguments: str, verdict: str = "") -> Done:
+def recover(lab: Lab, writes: list[Write], *arguments: str, verdict: str) -> Done:
     """Run a recovery. Assert that it ends with a complete cluster, and that it has changed nothing but data."""
     definitions = read_definitions(lab)
     done = run(lab, *arguments)
     print(done.output)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict or str(done.summary["verdict"]))
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert read_definitions(lab) == definitions

@@ -134,9 +134,9 @@ def run_unchanged(lab: Lab, *arguments: str, inventory: Path | None = None) -> D
     return done
 
 
-def assert_refused(done: Done, *says: str) -> None:
+def assert_refused(done: Done, *says: str, verdict: str) -> None:
     """Assert that a run was refused with exit code 6."""
-    assert_outcome(done, exit=6, outcome="refused", verdict=str(done.summary["verdict"]), says=says)
+    assert_outcome(done, exit=6, outcome="refused", verdict=verdict, says=says)
 
 
 def assert_succeeded(done: Done, *says: str) -> None:

@@ -184,16 +184,21 @@ _HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 """The first word of the last block, where it is not the result class in capitals."""
 
 
-def assert_outcome(done: Done, *, exit: int, outcome: str, verdict: str, says: Iterable[str] = ()) -> None:
+def assert_outcome(
+    done: Done, *, exit: int, outcome: str, verdict: str | tuple[str, ...], says: Iterable[str] = ()
+) -> None:
     """Assert that the exit code, summary.json, report.html and the terminal all show this outcome, with no traceback.
 
     Args:
-        verdict: empty if the run ended before it had one.
+        verdict: empty if the run ended before it had one. If timing decides the verdict, a tuple of the possible ones.
         says: phrases that the output must contain. Line wrapping and runs of spaces are ignored.
     """
     assert done.exit == exit, done.output
     assert "Traceback" not in done.output, done.output
     summary = done.summary
+    if isinstance(verdict, tuple):
+        assert summary["verdict"] in verdict, done.output
+        verdict = str(summary["verdict"])
     found = (summary["class"], summary["exit"], summary["verdict"], summary["journal_fault"])
     assert found == (outcome, exit, verdict, ""), done.output
     assert (f"\nverdict   {verdict}" in f"\n{done.output}") == bool(verdict), done.output
@@ -229,12 +234,10 @@ def not_undone(
     return [line for line in checksums.changes(before, after) if not any(one in line for one in others)]
 
 
-def assert_undone(lab: Lab, before: dict[str, dict[str, str]]) -> Done:
+def assert_undone(lab: Lab, before: dict[str, dict[str, str]], *, verdict: str) -> Done:
     """Run `--abort` and assert that every host's checksums match `before`. The backups stay."""
     done = run(lab, "--abort")
-    assert_outcome(
-        done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["back in its original state"]
-    )
+    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=["back in its original state"])
     assert not_undone(before, lab.checksums()) == []
     return done
 

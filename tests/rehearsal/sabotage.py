@@ -96,6 +96,11 @@ class Point:
         return f"{self.step} {self.kind} {self.ordinal}"
 
     @property
+    def function(self) -> str:
+        """The step ID without its host."""
+        return self.step.partition("[")[0]
+
+    @property
     def counts(self) -> bool:
         """Whether the point is in the matrix: a change, or a step's first read on a host. The final survey is not."""
         return self.step != "end" and (self.kind == "change" or self.ordinal == 1)
@@ -243,15 +248,38 @@ def assert_bumped_once(lab: Lab, writes: list[Write]) -> None:
         assert staged == [], f"{host.short} still has {staged}"
 
 
+def _expected_verdicts(point: Point, how: str) -> tuple[str, ...]:
+    """Return the verdicts that the rerun may give."""
+    if how not in KILLS:  # The run outlives such a fault. It may fail at any later step, roll back a join, or finish.
+        if point.function == "test_restart_survivor":
+            return ("unfinished", "healthy")
+        return ("lost", "unfinished", "healthy", "degraded")
+    if point.function == "test_remove_marker":  # The hosts work concurrently, so the last marker may be gone.
+        return ("unfinished", "healthy")
+    if _is_forced_when_killed(point, how):
+        return ("unfinished",)
+    return ("lost",)
+
+
+def _is_forced_when_killed(point: Point, how: str) -> bool:
+    """Return whether the survivor has had its forced start or, with a bump, the swap of its data has begun."""
+    points = recorded(bumps=point.bumps)
+    change = "MoveAside" if point.bumps else "StartEtcd"
+    force = next(one for one in points if one.function == "test_force_new_cluster" and one.change == change)
+    if point.function != force.function:
+        order = [one.function for one in points]
+        return order.index(point.function) > order.index(force.function)
+    applied = point.ordinal - 1 if how == "before" else point.ordinal
+    return applied >= force.ordinal
+
+
 def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done, point: Point, how: str) -> None:
     details = f"the rerun exited with {again.exit}; the sabotaged run:\n{first.stdout}\nthe rerun:\n{again.output}"
     assert again.exit == 0, details
     verdict = str(again.summary["verdict"])
-    assert verdict in ("lost", "unfinished", "healthy", "degraded"), details
+    assert verdict in _expected_verdicts(point, how), details
     assert_outcome(again, exit=0, outcome="healthy" if verdict == "healthy" else "recovered", verdict=verdict)
-    is_at_restart = point.step.startswith("test_restart_survivor[")
-    if is_at_restart:
-        assert verdict in ("unfinished", "healthy"), details
+    is_at_restart = point.function == "test_restart_survivor"
     # If the fault has left etcd-0 stopped or still starting, the rerun works through another voter.
     was_untouched = how == "before" and (point.kind == "read" or point.ordinal == 1)
     if verdict != "healthy" and (was_untouched or not is_at_restart):

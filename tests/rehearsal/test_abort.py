@@ -44,19 +44,18 @@ def killed(lab: Lab, point: str, how: str = "after", *arguments: str) -> None:
     assert done.returncode == -9, done.stdout
 
 
-def assert_undone(done: Done, before: State, lab: Lab) -> None:
+def assert_undone(done: Done, before: State, lab: Lab, *, verdict: str) -> None:
     """Assert that the abort succeeded, and that the hosts match the checksums in `before`."""
-    assert_outcome(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=UNDONE)
+    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=UNDONE)
     assert not_undone(before, lab.checksums()) == []
     left = lab.run("etcd-0", f"ls -d {lab.record.spec.data_dir}/openshift-backup* || true").stdout
     assert left == "", "the survivor's original WAL segment was not restored"
 
 
-def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
+def assert_refused(lab: Lab, *says: str, verdict: str, inventory: Path | None = None) -> None:
     """Assert that an abort is refused with these phrases, and changes nothing."""
     before = lab.checksums()
     done = run(lab, "--abort", inventory=inventory)
-    verdict = str(done.summary["verdict"])
     phrases = [*says, "It is not safe to continue. Nothing was changed."]
     assert_outcome(done, exit=6, outcome="refused", verdict=verdict, says=phrases)
     assert checksums.changes(before, lab.checksums()) == []
@@ -79,7 +78,7 @@ def test_abort_restores_the_original_state(lab3: Lab, tmp_path: Path, point: str
     before = lab3.checksums()
     killed(lab3, point)
     reports = tmp_path / "elsewhere" if elsewhere else None
-    assert_undone(run(lab3, "--abort", reports=reports), before, lab3)
+    assert_undone(run(lab3, "--abort", reports=reports), before, lab3, verdict="lost")
     again = run(lab3, "--abort", reports=reports)
     assert_outcome(
         again, exit=0, outcome="aborted", verdict="lost", says=["There is nothing to roll back. Nothing was changed."]
@@ -109,7 +108,7 @@ def test_killed_abort_resumes(lab3: Lab) -> None:
         ("test_remove_marker_after_abort[etcd-0.example.com] change 3", "after"),  # only the survivor's marker is gone
     ):
         killed(lab3, point, how, "--abort")
-    assert_undone(run(lab3, "--abort"), before, lab3)
+    assert_undone(run(lab3, "--abort"), before, lab3, verdict="lost")
 
 
 @pytest.mark.parametrize(
@@ -123,7 +122,7 @@ def test_abort_is_refused_after_the_forced_start(lab3: Lab, point: str, says: st
     """Nothing is changed. The kill matrix shows that the recovery can still be finished."""
     lost(lab3)
     killed(lab3, point)
-    assert_refused(lab3, "[abort-too-late]", says, FINISH)
+    assert_refused(lab3, "[abort-too-late]", says, FINISH, verdict="unfinished")
 
 
 @full
@@ -149,7 +148,7 @@ def test_abort_restarts_a_fenced_member_that_has_data(labs: Labs) -> None:
     done = sabotaged(lab, {"point": "test_fence[etcd-4.example.com] change 3", "how": "after"})
     assert done.returncode == -9, done.stdout
     lab.run("etcd-1", "! pidof etcd || ! pidof -x etcd")
-    assert_undone(run(lab, "--abort"), before, lab)
+    assert_undone(run(lab, "--abort"), before, lab, verdict="lost")
     lab.run("etcd-1", "pidof etcd")
 
 
@@ -158,11 +157,13 @@ def test_with_a_quorum_a_removal_is_the_point_of_no_return(lab3: Lab) -> None:
     writes = broken(lab3, ("etcd-2",), "destroyed")
     before = lab3.checksums()
     killed(lab3, "test_fence[etcd-2.example.com] change 3")
-    assert_undone(run(lab3, "--abort"), before, lab3)
+    assert_undone(run(lab3, "--abort"), before, lab3, verdict="degraded")
     lab3.lead("etcd-0")
     killed(lab3, "test_remove_failed[etcd-0.example.com] change 1")
     gone = lab3.host("etcd-2").peer_url
-    assert_refused(lab3, "[abort-too-late] The point of no return has passed.", "Removed: ", gone, FINISH)
+    assert_refused(
+        lab3, "[abort-too-late] The point of no return has passed.", "Removed: ", gone, FINISH, verdict="unfinished"
+    )
     assert run(lab3).exit == 0
     assert_cluster_complete(lab3, writes)
 
@@ -172,7 +173,14 @@ def test_abort_does_not_overwrite_manual_edits(lab3: Lab) -> None:
     lost(lab3)
     killed(lab3, STOPPED)
     lab3.run("etcd-0", "echo '# mine' >> /etc/etcd/etcd.conf")
-    assert_refused(lab3, "[abort-file-edited]", "/etc/etcd/etcd.conf contains edits", "diff /backup/", "abort again")
+    assert_refused(
+        lab3,
+        "[abort-file-edited]",
+        "/etc/etcd/etcd.conf contains edits",
+        "diff /backup/",
+        "abort again",
+        verdict="lost",
+    )
 
 
 @full
@@ -196,9 +204,10 @@ def test_abort_is_refused_if_the_survivors_marker_is_lost(lab3: Lab) -> None:
         "[abort-survivor-marker-lost] etcd-0.example.com: This is the survivor",
         f"{marker} is gone",
         "etcd-2.example.com must not start",
+        verdict="lost",
     )
     killed(lab3, BEFORE_FORCED_START)
-    assert_refused(lab3, "[abort-baseline-unknown]", FINISH)
+    assert_refused(lab3, "[abort-baseline-unknown]", FINISH, verdict="lost")
     assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
@@ -223,7 +232,7 @@ systemctl start --no-block etcd
     backed_up = lab3.run("etcd-0", "cd /backup && find . -type f").stdout
     assert re.search(r"^./etcd-data-.*/member/wal/\S+\.wal$", backed_up, re.MULTILINE), backed_up
     assert re.search(r"^./etcd-config-[^/]*/etcd.conf$", backed_up, re.MULTILINE), backed_up
-    assert_undone(run(lab3, "--abort"), before, lab3)
+    assert_undone(run(lab3, "--abort"), before, lab3, verdict="lost")
     lab3.run("etcd-0", "test -L /etc/etcd/etcd.conf -a -L /var/lib/etcd/member/wal")
     assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
@@ -236,7 +245,9 @@ def test_abort_is_refused_while_a_host_is_unreachable(lab3: Lab, tmp_path: Path)
     before = lab3.checksums()
     killed(lab3, STOPPED)
     lab3.power_off("etcd-2")
-    assert_refused(lab3, "[abort-host-unreachable] etcd-2.example.com", "`--lost etcd-2.example.com`")
+    assert_refused(
+        lab3, "[abort-host-unreachable] etcd-2.example.com", "`--lost etcd-2.example.com`", verdict="unproven"
+    )
     inventory = declared_lost(lab3, ["etcd-2"], tmp_path / "inventory.yaml")
     done = run(lab3, "--abort", inventory=inventory)
     assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=[*UNDONE, "Unchanged: etcd-2.example.com"])
@@ -256,5 +267,5 @@ def test_abort_is_refused_if_a_fenced_host_left_the_inventory(lab3: Lab, tmp_pat
     inventory = edited(lab3, tmp_path / "inventory.yaml", (line_of(lab3, "etcd-2"), ""))
     url = lab3.host("etcd-2").peer_url
     says = ["[abort-member-not-in-inventory]", "may have fenced it", f"Add the host of {url} to etcd.hosts"]
-    assert_refused(lab3, *says, inventory=inventory)
-    assert_undone(run(lab3, "--abort"), before, lab3)
+    assert_refused(lab3, *says, inventory=inventory, verdict="unproven")
+    assert_undone(run(lab3, "--abort"), before, lab3, verdict="lost")

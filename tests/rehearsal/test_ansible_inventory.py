@@ -120,7 +120,7 @@ def test_two_hosts_lose_their_data(lab3: Lab, tmp_path: Path) -> None:
     inventories.assert_survivor_alone()
     aborted = run(lab3, "--abort", inventory=inventories.requorum)
     restored = f"The group [etcd] in {inventories.ansible} will be restored."
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]), says=[restored])
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost", says=[restored])
     inventories.assert_unchanged()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
@@ -237,7 +237,7 @@ def test_abort_killed_while_restoring_the_group_resumes(lab3: Lab, tmp_path: Pat
     point = Point("test_restore_group", change).reached
     stopped(lab3, "kill-group", point, "--abort", output=tmp_path / "abort.log", inventory=inventories.requorum)
     aborted = run(lab3, "--abort", inventory=inventories.requorum)
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost")
     inventories.assert_unchanged()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 

@@ -148,7 +148,7 @@ def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
     lab.boot(*LOST, wipe=True)
     kill_after(lab, "StageBump")
     aborted = run(lab, "--abort")
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost")
     assert not list(lab.data_directory(SURVIVOR).glob("*-bump*"))
     kill_after(lab, "StageBump")
 

@@ -115,8 +115,7 @@ def assert_no_stray_keys(lab: Lab, done: Done) -> None:
     assert lab.run(lab.hosts[0], f"ls -A {WORK_DIRECTORY} 2>/dev/null || true").stdout == ""
 
 
-def assert_recovered(lab: Lab, done: Done, writes: Sequence[Write], *extra_names: str) -> None:
-    verdict = str(done.summary["verdict"])
+def assert_recovered(lab: Lab, done: Done, writes: Sequence[Write], *extra_names: str, verdict: str) -> None:
     assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
@@ -128,7 +127,7 @@ def test_a_new_host_gets_certificates(lab3: Lab) -> None:
     """Two of three hosts are lost, and one is replaced by a host without certificates. All three become members."""
     writes = replace_host(lab3)
     done = run(lab3)
-    assert_recovered(lab3, done, writes)
+    assert_recovered(lab3, done, writes, verdict="lost")
     assert ISSUING_NOTE in done.flat
     assert_no_stray_keys(lab3, done)
 
@@ -138,7 +137,7 @@ def test_new_host_with_a_short_host_name(lab3: Lab) -> None:
     """The certificate must have the full name too: the installer uses `hostname -f`, and masters connect to that name."""
     writes = replace_host(lab3)
     lab3.run(NEW, f"hostname {NEW}")
-    assert_recovered(lab3, run(lab3), writes, NEW)
+    assert_recovered(lab3, run(lab3), writes, NEW, verdict="lost")
 
 
 @pytest.mark.system("a new host, new certificates")
@@ -151,7 +150,7 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
         masters.wait_ready(lab)
     writes = replace_host(lab)
     done = run(lab)
-    assert_recovered(lab, done, writes)
+    assert_recovered(lab, done, writes, verdict="lost")
     assert_no_stray_keys(lab, done)
 
 
@@ -177,7 +176,7 @@ def test_killed_after_each_change_and_resumed(lab3: Lab, change: int) -> None:
     first = sabotaged(lab3, {"point": f"{STEP} change {change}", "how": "after"})
     assert first.returncode == -9, first.stdout
     known = serials(lab3)
-    assert_recovered(lab3, run(lab3), writes)
+    assert_recovered(lab3, run(lab3), writes, verdict="lost")
     signed = min(2, max(0, change - 2))
     assert len(serials(lab3)) == len(known) + 2 - signed, "certificates signed before the kill must be reused"
 
@@ -205,7 +204,8 @@ def test_interrupted_installation_or_cleanup_resumes(lab3: Lab, point: str) -> N
         assert first.returncode == -9, first.stdout
         assert lab3.run(NEW, f"ls {WORK_DIRECTORY}").stdout
     done = run(lab3)
-    assert_recovered(lab3, done, writes)
+    verdict = {"installation": "lost", "cleanup": "unfinished"}[point]
+    assert_recovered(lab3, done, writes, verdict=verdict)
     assert_no_stray_keys(lab3, done)
 
 
@@ -234,7 +234,7 @@ def test_unusable_certificates_are_replaced_only_on_request(lab3: Lab, tmp_path:
     leaves_out(lab3, writes, [NEW], ["/etc/etcd/ca.crt is not a PEM certificate"])
     line = line_of(lab3, NEW)
     inventory = edited(lab3, tmp_path / "inventory.yaml", (line, line.replace("}", ", certificates: make}")))
-    assert_recovered(lab3, run(lab3, inventory=inventory), writes)
+    assert_recovered(lab3, run(lab3, inventory=inventory), writes, verdict="unfinished")
     assert lab3.run(NEW, "cat /etc/etcd/replaced-by-requorum-*/etc/etcd/server.crt").stdout == old
     known = serials(lab3)
     assert run(lab3, inventory=inventory).exit == 0
@@ -300,7 +300,7 @@ def test_ca_on_an_unaffected_member_is_backed_up_and_used(lab3: Lab) -> None:
     lab3.boot(NEW, new=True, certificates=False)
     done = run(lab3)
     assert done.summary["survivor"] == lab3.host(OTHER).name
-    assert_recovered(lab3, done, writes)
+    assert_recovered(lab3, done, writes, verdict="degraded")
     saved = lab3.run(CA_HOST, "cat /backup/etcd-config-*/ca/serial").stdout
     assert lab3.run(CA_HOST, "cat /etc/etcd/ca/serial").stdout != saved
 
@@ -313,4 +313,4 @@ def test_ca_database_left_by_a_killed_openssl_is_usable(lab3: Lab) -> None:
 cp -p index.txt index.txt.new && mv index.txt index.txt.old
 cp certs/10.pem "certs/$(cat serial.new).pem" """
     lab3.run(CA_HOST, script)
-    assert_recovered(lab3, run(lab3), writes)
+    assert_recovered(lab3, run(lab3), writes, verdict="lost")

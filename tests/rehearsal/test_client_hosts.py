@@ -214,7 +214,7 @@ def test_abort_before_the_forced_start_restores_client_hosts(external: Lab) -> N
         lab, {"point": "test_restore_client_host[master-1.example.com] change 1", "how": "after"}, "--abort"
     )
     assert killed.returncode == -9, killed.stdout
-    done = assert_undone(lab, before)
+    done = assert_undone(lab, before, verdict="lost")
     assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "flanneld needs no restart"
 
 

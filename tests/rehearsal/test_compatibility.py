@@ -107,7 +107,7 @@ def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Releas
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
     release.kill(lab3, before=BEFORE_THE_FORCED_START)
-    assert_undone(lab3, before)
+    assert_undone(lab3, before, verdict="lost")
 
 
 @sampled(SECOND, since=SECOND)
@@ -159,7 +159,7 @@ def test_a_salvage_that_the_release_began_is_aborted_or_resumed(lab3: Lab, relea
     corrupt(lab3, lab3.hosts)
     before = lab3.checksums()
     release.kill(lab3, after="InstallRestored")
-    assert_undone(lab3, before)
+    assert_undone(lab3, before, verdict="unproven")
     killed = release.kill(lab3, after="MoveAside")
     done = run(lab3)
     assert_succeeded(done, "3 of 3 members")
@@ -252,7 +252,7 @@ def test_a_rescue_that_the_release_began_is_aborted_or_resumed(lab3: Lab, releas
     original = with_damaged_pages(lab3)
     before = lab3.checksums()
     release.kill(lab3, *RESCUE, after="InstallRestored")
-    assert_undone(lab3, before)
+    assert_undone(lab3, before, verdict="unproven")
     approved = (*RESCUE, f"--plan-file={release.run(lab3, '--plan', *RESCUE).folder / 'plan.json'}")
     killed = release.kill(lab3, *approved, after="MoveAside")
     done = run(lab3, *approved)

@@ -57,7 +57,7 @@ def test_removed_containers_a_stopped_docker_and_a_launching_unit(lab: Lab) -> N
     lab.run("etcd-1", advised(refused, "systemctl stop docker &&"), timeout=60)
     assert lab.run("etcd-1", "docker ps --quiet").stdout == ""
 
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="lost")
     assert lab.run("etcd-2", "docker ps --all --format '{{.Names}}'").stdout == "etcd-etcd-1\n"
     assert_survives_recreation(lab, writes)
 
@@ -84,5 +84,5 @@ sed -i -e '/ETCD_/d' -e '/environment:/a\      ETCD_CONFIG_FILE: /etcd.yaml' -e 
         lab.run(host, "systemctl restart docker", timeout=90)
     assert lab.run("etcd-1", f"{compose.COMMAND} start", check=False).returncode != 0
     assert [etcd_processes(lab, host) for host in lab.hosts] == ["", "", ""]
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="unfinished")
     assert_survives_recreation(lab, writes)

@@ -149,5 +149,5 @@ HOME=/home/op AUTH=true {compose.COMMAND} up -d""",
     ), refused.output
     lab.run(HOST, advised(refused, "docker tag "))
     lab.run("etcd-1", f"cd {layouts.PROJECT} && echo AUTH=true >> .env && sed -i 's,~,/home/op,' docker-compose.yml")
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="lost")
     assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")

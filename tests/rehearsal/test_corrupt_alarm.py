@@ -37,7 +37,7 @@ def test_a_member_of_the_stopped_majority_is_forced(lab3: Lab, tmp_path: Path) -
     stop(lab3, ["etcd-1"])
     stop(lab3, ["etcd-2"])
     flags = ("--survivor", "etcd-1.example.com", "--accept-loss")
-    assert_refused(run(lab3), "The CORRUPT alarm is raised", " ".join(flags))
+    assert_refused(run(lab3), "The CORRUPT alarm is raised", " ".join(flags), verdict="unproven")
     bumping = edited(lab3, tmp_path / "bump.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
     done = run(lab3, *flags, inventory=bumping)
     assert_repaired(done, "lost", "The CORRUPT alarm is disarmed", "3 of 3 members")

@@ -60,7 +60,7 @@ def test_start_replacement_and_bump(lab: Lab) -> None:
     assert_never_forced(recover(lab, writes, verdict="restartable"))
 
     empty(lab, lab.hosts[:1])
-    assert_never_forced(recover(lab, writes))
+    assert_never_forced(recover(lab, writes, verdict="degraded"))
 
     put(lab, lab.hosts[2], b"/registry/configmaps/default/settings", b"asks for a bump")
     erase(lab, lab.hosts[:2])
@@ -74,12 +74,12 @@ def test_salvage_and_restore(lab: Lab, tmp_path: Path) -> None:
     backup = back_up(lab, tmp_path / "backups")
 
     corrupt(lab, lab.hosts)
-    assert_succeeded(recover(lab, []), "This run will salvage", "Data loss: None.", "50 keys")
+    assert_succeeded(recover(lab, [], verdict="restore"), "This run will salvage", "Data loss: None.", "50 keys")
     assert_restored(lab, original)
 
     put(lab, lab.hosts[0], LATE_KEY, b"lost")
     erase(lab, lab.hosts)
-    assert_succeeded(recover(lab, [], "--restore", str(backup)), "3 of 3 members", "50 keys")
+    assert_succeeded(recover(lab, [], "--restore", str(backup), verdict="restore"), "3 of 3 members", "50 keys")
     assert_survives_power_loss(lab, [])
     assert_restored(lab, original)
 
@@ -97,8 +97,8 @@ def test_undelete_and_quota_repair(lab: Lab) -> None:
     reconfigure(lab, {"quota-backend-bytes": str(quota.QUOTA)})
     writes = quota.fill(lab, keys=2)
     wait.until(lambda: "NOSPACE" in lab.etcdctl(first, "alarm list").stdout, "the alarm is raised", 15)
-    assert_refused(run_unchanged(lab, "--quota", "64MiB"), str(quota.RAISED))
-    assert_never_forced(recover(lab, writes))
+    assert_refused(run_unchanged(lab, "--quota", "64MiB"), str(quota.RAISED), verdict="unfinished")
+    assert_never_forced(recover(lab, writes, verdict="unfinished"))
     assert lab.etcdctl(first, "alarm list").stdout == ""
 
 
@@ -112,4 +112,4 @@ def test_container_with_rm_is_never_stopped(labs: Labs, tmp_path: Path) -> None:
     written(lab, 5)
     init(lab, tmp_path)
     erase(lab, lab.hosts[1:])
-    assert_refused(run_unchanged(lab), "--rm")
+    assert_refused(run_unchanged(lab), "--rm", verdict="lost")

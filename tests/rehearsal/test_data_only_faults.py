@@ -89,14 +89,14 @@ def test_recovery_is_aborted_and_then_killed_at_each_change(labs: Labs, tmp_path
     kill_after(lab, STAGED)
     aborted = run(lab, "--abort")
     print(aborted.output)
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost")
     assert left_behind(lab) == []
     lab.wait_peers_listen(lab.hosts[:1])
 
     for step, change in KILLS:
         killed = sabotaged(lab, {"step": step, "change": change, "how": "after"})
         assert killed.returncode == -9, f"the run was not killed after {step} {change}:\n{killed.stdout}"
-    recover(lab, writes)
+    recover(lab, writes, verdict="unfinished")
     assert read_definitions(lab) == definitions
 
 
@@ -119,7 +119,7 @@ def test_fence_holds_against_restarts_and_a_reboot(labs: Labs, tmp_path: Path, t
     lab.reboot(*lab.hosts)
     start(lab, lab.hosts)  # Docker does not start a stopped container whose policy is `unless-stopped`.
     in_parallel(lambda host: assert_fence_holds(lab, host, files[host]), lab.hosts)
-    recover(lab, writes)
+    recover(lab, writes, verdict="lost")
 
 
 def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None:
@@ -155,7 +155,7 @@ def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None
     assert "after this start command: /root/start" in not_started.flat
 
     define("start", '"$@"; exit 1')
-    recover(lab, writes)
+    recover(lab, writes, verdict="unfinished")
 
 
 @pytest.mark.parametrize("number", range(5))

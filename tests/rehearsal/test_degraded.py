@@ -324,9 +324,7 @@ def test_an_abort_restores_the_removed_probes(labs: Labs, tmp_path: Path) -> Non
     first = stopped(lab, "kill-group", Point("test_remove_member_probe", 2).reached, output=tmp_path / "first")
     assert "test_remove_member_probe" in first.journal.read_text(encoding="utf-8")
     done = run(lab, "--abort")
-    assert_outcome(
-        done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["back in its original state"]
-    )
+    assert_outcome(done, exit=0, outcome="aborted", verdict="unfinished", says=["back in its original state"])
     assert "test_restore_running_probe" in done.journal.read_text(encoding="utf-8")
     lab.wait_healthy(left)
     assert [one for one in not_undone(before, lab.checksums()) if "/etc/" in one and not one.startswith(gone)] == []

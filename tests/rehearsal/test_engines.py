@@ -95,8 +95,8 @@ def assert_no_foreign_secret(done: Done) -> None:
     assert [path for path in files if compose.OTHER_SECRET.encode() in path.read_bytes()] == []
 
 
-def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+def assert_recovered(lab: Lab, done: Done, writes: list[Write], *, verdict: str) -> None:
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_comments_kept(lab)
@@ -120,7 +120,7 @@ def assert_survives_recreation(lab: Lab, writes: list[Write]) -> None:
 def test_lost_quorum(lab: Lab) -> None:
     writes, _ = lose_quorum(lab, "etcd-0")
     untouched = other_service(lab)
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="lost")
     assert other_service(lab) == untouched
     assert_survives_recreation(lab, writes)
 
@@ -141,7 +141,7 @@ def test_published_ports_conflict_only_if_another_container_has_them(labs: Labs)
     says = ["Left out: etcd-2", f"{conflict} 2380", "(docker-proxy)"]
     assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
     lab.run("etcd-2", "docker rm -f other && rm /usr/local/sbin/runc")
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="unfinished")
 
 
 @full
@@ -163,8 +163,7 @@ def test_abort_restores_files_and_restart_policies(lab: Lab, survivor: str) -> N
     assert etcd_processes(lab, survivor) == ""
 
     done = run(lab, "--abort")
-    verdict = str(done.summary["verdict"])
-    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=["back in its original state"])
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=["back in its original state"])
     # An emptied member stays stopped, so what its failed starts created is now fingerprinted. That must not be a WAL.
     attempts = tuple(f"{host.name}: {lab.record.spec.data_dir_of(host)}/member" for host in lost)
     left = not_undone(before, lab.checksums(), ran_on=True)
@@ -195,7 +194,7 @@ def test_resume_after_reboots(lab: Lab, survivor: str) -> None:
         assert lab.run(host, lab.runtime_of(host).state).stdout.startswith("inactive")
 
     kill_after(lab, f"test_join[{lost[0].name}] change 2")
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="unfinished")
     lab.reboot(*lab.hosts)
     lab.wait_healthy()
     assert_survives_recreation(lab, writes)
@@ -227,9 +226,9 @@ def test_repairs(lab: Lab) -> None:
     """Stopped members are started. A new quota then adds a setting to each form of configuration."""
     writes, untouched = written(lab, 50), other_service(lab)
     lab.break_hosts(lab.hosts, "stopped")
-    for arguments in ((), ("--quota", "3GiB")):
+    for arguments, verdict in (((), "restartable"), (("--quota", "3GiB"), "unfinished")):
         done = run(lab, *arguments)
-        assert_recovered(lab, done, writes)
+        assert_recovered(lab, done, writes, verdict=verdict)
         assert_never_forced(done)
     assert_quota(lab, 3 << 30)
     assert other_service(lab) == untouched

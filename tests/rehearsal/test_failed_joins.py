@@ -234,7 +234,7 @@ def test_abort_restores_the_data_from_before_a_failed_join(lab3: Lab, tmp_path: 
         "Move the data back. Keep the data from the unfinished join in openshift-backup",
         "back in its original state",
     ]
-    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=says)
+    assert_outcome(undone, exit=0, outcome="aborted", verdict="unfinished", says=says)
     assert tree(lab3, JOINER, data) == before
     assert len(lab3.run(JOINER, f"ls -d {data}/openshift-backup-requorum-*-after/*/member").stdout.split()) == 2
     assert_fenced(lab3, JOINER, data=True)
@@ -353,7 +353,10 @@ def test_killed_during_the_rollback_of_a_voter(lab3: Lab, tmp_path: Path, change
     stopped(lab3, "kill-group", moment.reached, output=tmp_path / "first")
     revive_voter(lab3, "etcd")
     done = run(lab3)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    verdicts: tuple[str, ...] = ("lost", "unfinished")  # The kill comes before or after the second forced start.
+    if change <= 9:  # If the voter died late, these are changes of the join, and no rollback is recorded yet.
+        verdicts += ("restartable",)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdicts, says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 

@@ -210,7 +210,7 @@ def test_abort_before_the_forced_start_restores_flannel(flannel3: Lab) -> None:
     killed = sabotaged(lab, {"point": f"test_stop_survivor[{survivor.name}] change 1", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     assert [line for line in checksums.changes(before, lab.checksums()) if flannel.CONF in line]
-    done = assert_undone(lab, before)
+    done = assert_undone(lab, before, verdict="lost")
     assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "flanneld needs no restart"
 
 

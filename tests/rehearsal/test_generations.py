@@ -182,7 +182,8 @@ def test_killed_around_adding_a_voter(labs: Labs, tmp_path: Path, change: int) -
     writes = lost(lab)
     stopped(lab, "kill-group", Point("test_join", change).reached, output=tmp_path / "first")
     done = run(lab)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    # The kill races with the change. Quorum is lost from the moment that the voter is added until it starts.
+    assert_outcome(done, exit=0, outcome="recovered", verdict=("unfinished", "lost"), says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 

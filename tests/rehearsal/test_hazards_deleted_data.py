@@ -28,10 +28,9 @@ def _one_is_behind(lab: Lab) -> list[Write]:
     return state(lab, "hazard-one-is-behind", make)
 
 
-def _assert_recovers(lab: Lab, writes: list[Write]) -> None:
-    """The verdict depends on how soon systemd restarts the killed etcd."""
+def _assert_recovers(lab: Lab, writes: list[Write], *, verdict: str | tuple[str, ...]) -> None:
     done = run(lab)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=done.summary["verdict"], says=SAYS)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=SAYS)
     assert_cluster_complete(lab, writes)
 
 
@@ -48,7 +47,7 @@ def test_data_deleted_under_a_running_member_is_recovered(lab3: Lab) -> None:
     wait.until(lambda: not lab3.healthy("etcd-1"), "etcd-1 has lost its quorum", 30)
     says = ["etcd-1.example.com: The data directory was deleted", "Do not stop or restart etcd"]
     assert_outcome(run(lab3, "--plan"), exit=6, outcome="refused", verdict="unproven", says=says)
-    _assert_recovers(lab3, writes)
+    _assert_recovers(lab3, writes, verdict="restartable")
 
 
 def test_data_replaced_by_an_older_copy_is_recovered(lab3: Lab) -> None:
@@ -63,7 +62,7 @@ def test_data_replaced_by_an_older_copy_is_recovered(lab3: Lab) -> None:
     empty(lab3, LOST)
     lab3.run("etcd-0", f"rm -r {data}/member && mv /srv/older {data}/member")
     wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its quorum", 30)
-    _assert_recovers(lab3, writes)
+    _assert_recovers(lab3, writes, verdict="lost")
 
 
 def test_data_deleted_under_the_only_member_is_recovered(lab3: Lab) -> None:
@@ -75,4 +74,5 @@ def test_data_deleted_under_the_only_member_is_recovered(lab3: Lab) -> None:
     lab3.wait_healthy(["etcd-0"])
     writes += written(lab3, LATER, ["etcd-0"])
     _delete_files(lab3, "etcd-0")
-    _assert_recovers(lab3, writes)
+    # The verdict depends on how soon systemd restarts the killed etcd.
+    _assert_recovers(lab3, writes, verdict=("restartable", "unfinished"))

@@ -59,6 +59,15 @@ POINTS: dict[int, tuple[Point, ...]] = {
 COMBINATIONS = list(itertools.product(SIGNALS, (0, 3), POINTS))
 
 
+def verdicts_after(point: Point) -> tuple[str, ...]:
+    """Return the verdicts that a rerun may give after a signal at this point."""
+    if point in POINTS[3] or point.step == "test_stop_survivor":
+        return ("lost",)
+    if point.step == "test_force_new_cluster":  # The run may reach the forced start before the signal stops it.
+        return ("lost", "unfinished")
+    return ("unfinished",)
+
+
 @pytest.mark.full  # CI runs a sample of the kill matrix
 @pytest.mark.parametrize(("how", "workers", "stage"), COMBINATIONS)
 def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, workers: int, stage: int) -> None:
@@ -77,9 +86,7 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
     else:
         assert first.exit == -9, first.output
     assert again.exit == 0, again.output
-    verdict = str(again.summary["verdict"])
-    assert verdict in ("lost", "unfinished")
-    assert_outcome(again, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict=verdicts_after(point), says=["3 of 3 members"])
     assert_no_overlap(first, again)
     assert first.folder is not None
     assert again.summary["earlier_runs"] == [first.folder.name]

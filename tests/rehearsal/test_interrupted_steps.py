@@ -38,7 +38,9 @@ def test_killed_while_replacing_a_member(lab3: Lab, tmp_path: Path, point: str, 
     lab3.lead("etcd-0")
     killed(lab3, point, how)
     done = run(lab3, reports=tmp_path / "elsewhere" if how == "after" else None)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    is_removed = point.startswith("test_remove_failed") and how == "after"
+    verdict = "unfinished" if is_removed else "degraded"
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
@@ -67,7 +69,7 @@ def test_killed_while_restoring_a_liveness_probe(labs: Labs, how: str) -> None:
     writes = broken(lab, [host.short for host in lab.hosts[1:]], "destroyed")
     killed(lab, f"test_restore_probe[{lab.hosts[0].name}] change 1", how)
     done = run(lab)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert [lab.run(host, manifest).stdout for host in lab.hosts] == before

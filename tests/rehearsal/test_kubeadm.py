@@ -175,7 +175,7 @@ def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(
 
     lab.run(SURVIVOR, f"cp {MANIFEST} {MANIFEST}.bak")
     refused = run_unchanged(lab)
-    assert_outcome(refused, exit=6, outcome="refused", verdict=str(refused.summary["verdict"]), says=["etcd.yaml.bak"])
+    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=["etcd.yaml.bak"])
     lab.run(SURVIVOR, f"rm {MANIFEST}.bak")
 
     before = lab.checksums()
@@ -183,7 +183,7 @@ def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(
     assert process_ids(lab, "etcd", lab.hosts) == process_ids(lab, "kube-apiserver", lab.hosts) == [""] * 3
     aborted = run(lab, "--abort")
     print(aborted.output)
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost")
     # An emptied member stays stopped, with its manifest next to the directory: it could overwrite the survivor.
     assert process_ids(lab, "etcd", LOST) == ["", ""]
     after = lab.checksums()

@@ -84,7 +84,7 @@ def test_restore_is_aborted_and_resumed(lab: Lab, tmp_path: Path) -> None:
     kill_after(lab, "test_fence[etcd-0.example.com] change 1", *restore)
     assert [processes(lab, host) for host in MASTERS] == [set(), set()]
     aborted = run(lab, "--abort")
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="unproven")
     assert files(lab) == before
     kubernetes.wait_ready(lab, within=60)
 

@@ -94,15 +94,13 @@ def rehearse(lab: Lab) -> None:
     kill_at(lab, BEFORE_FORCED_START)
     assert not_undone(before, lab.checksums(), ran_on=True) != []
     aborted = run(lab, "--abort")
-    verdict = str(aborted.summary["verdict"])
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict=verdict, says=["back in its original state"])
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost", says=["back in its original state"])
     assert left_by_abort(lab, before) == []
 
     kill_at(lab, FORCED)
     kill_at(lab, JOINER_EDITED)
     resumed = run(lab)
-    verdict = str(resumed.summary["verdict"])
-    assert_outcome(resumed, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_outcome(resumed, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_only_settings_changed(lab, before)

@@ -225,7 +225,7 @@ def test_abort_before_the_forced_start_restores_the_masters(colocated: Lab) -> N
         "recovery.json",
         "restart-master-controllers",
     ]
-    assert_undone(lab, before)
+    assert_undone(lab, before, verdict="lost")
 
 
 @pytest.mark.full

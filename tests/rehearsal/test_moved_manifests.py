@@ -46,7 +46,7 @@ def test_all_manifests_were_moved_out_beforehand(labs: Labs) -> None:
     says = ["[version-found-late]", "Run the same command again to make a new plan."]
     assert_outcome(first, exit=1, outcome="failed", verdict="lost", says=says)
     done = run(lab)
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="lost")
 
 
 @full
@@ -69,7 +69,7 @@ def test_missing_manifest_is_refused_despite_a_packaged_unit(labs: Labs) -> None
     lab.run(survivor, "rm /usr/lib/systemd/system/etcd.service; systemctl mask etcd")
     first = run(lab)  # may stop to plan again, because no container shows the survivor's etcd version
     done = first if first.exit == 0 else run(lab)
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="lost")
 
 
 @full
@@ -90,7 +90,7 @@ def test_api_and_controllers_were_moved_out_with_etcd(labs: Labs) -> None:
     # On a busy machine, the restored liveness probes may kill the pods, which then wait in back-off.
     lab.wait_healthy(within=300)
     done = run(lab)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_masters_serve(lab, list(lab.hosts), [], "after")
@@ -118,4 +118,4 @@ def test_manifest_recreated_on_a_fenced_host_is_refused(labs: Labs) -> None:
         assert files(lab) == found
     lab.run(lost[0], f"mv {MANIFEST} /root/")
     remove_exited_containers(lab, lost)
-    assert_recovered(lab, run(lab), writes, before)
+    assert_recovered(lab, run(lab), writes, before, verdict="lost")

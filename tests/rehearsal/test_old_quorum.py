@@ -54,7 +54,7 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
     stays = [f"{host}.example.com stays fenced, {reason}" for host in LOST]
     stays.append(f"forced a new cluster on {SURVIVOR}.example.com. That is not rolled back")
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED, *stays])
+    assert_outcome(undone, exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED, *stays])
     for host in LOST:
         assert not lab3.run(host, "pidof etcd", check=False).stdout
         assert "AssertPathExists" in lab3.run(host, "systemctl cat etcd").stdout

@@ -30,7 +30,7 @@ def test_fence_holds_against_a_restart_policy(lab: Lab) -> None:
     kill_after(lab, f"test_force_new_cluster[{lab.host('etcd-2').name}] change 1")
     lab.run("etcd-2", "systemctl restart podman-restart")
     assert etcd_processes(lab, "etcd-2") == ""
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="lost")
     assert lab.run("etcd-2", "podman inspect -f '{{.HostConfig.RestartPolicy.Name}}' etcd").stdout == "always\n"
 
 
@@ -38,7 +38,7 @@ def test_force_flag_is_removed_from_the_quadlet_file(lab: Lab) -> None:
     writes, before = written(lab, 5), lab.run("etcd-0", f"cat {QUADLET}").stdout
     lab.run("etcd-0", f"sed -i '/^Image=/a Environment=ETCD_FORCE_NEW_CLUSTER=true' {QUADLET}; systemctl daemon-reload")
     done = run(lab)
-    assert_recovered(lab, done, writes)
+    assert_recovered(lab, done, writes, verdict="unfinished")
     assert "/run/systemd/generator" not in done.output
     assert lab.run("etcd-0", f"cat {QUADLET}").stdout == before
 
@@ -68,7 +68,7 @@ def test_survivor_that_waits_for_readiness_and_host_without_its_volume(lab: Lab)
     )
     lab.run("etcd-1", f"systemctl stop etcd && {notify} && systemctl start --no-block etcd")
     lab.run("etcd-0", f"systemctl stop etcd etcd-data-volume && podman volume rm -f systemd-etcd-data && {notify}")
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="lost")
 
 
 def test_pull_policies_a_moved_volume_and_a_mounted_file(lab: Lab) -> None:
@@ -101,5 +101,5 @@ podman commit -q systemd-etcd {image}""",
     lab.run("etcd-0", advised(run(lab), "podman tag "))
     lab.run("etcd-0", "systemctl stop etcd", timeout=60)
 
-    assert_recovered(lab, run(lab), writes)
+    assert_recovered(lab, run(lab), writes, verdict="lost")
     assert "--pull always" in lab.run("etcd-0", "systemctl show etcd -p ExecStart").stdout

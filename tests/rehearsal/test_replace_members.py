@@ -101,7 +101,7 @@ def test_a_diverged_leader_is_replaced_under_load(labs: Labs) -> None:
 def test_without_a_majority_the_operator_names_the_survivor(lab3: Lab) -> None:
     writes = healthy_with_writes(lab3)
     two = ("--replace", "etcd-1.example.com", "--replace", "etcd-2.example.com")
-    assert_refused(run_unchanged(lab3, *two), "A quorum needs 2, and 1 would be left")
+    assert_refused(run_unchanged(lab3, *two), "A quorum needs 2, and 1 would be left", verdict="degraded")
     change_a_value(lab3, "etcd-2")
     lab3.run("etcd-0", f"systemctl stop etcd && sed -i 's/value 5 /value 6 /g' {DB} && systemctl start etcd")
     lab3.wait_healthy()
@@ -127,7 +127,7 @@ cat /root/alone/member/snap/db > {DB}""",
         lab3.etcdctl("etcd-0", "del /no/such/key")
     start(lab3, ["etcd-2"])
     lab3.wait_healthy()
-    assert_refused(run_unchanged(lab3), "/only/here: not on etcd-0.example.com", "--accept-loss")
+    assert_refused(run_unchanged(lab3), "/only/here: not on etcd-0.example.com", "--accept-loss", verdict="unproven")
     kill_after(lab3, "RemoveMember", "--accept-loss")
     assert_repaired(lab3, run(lab3), "unfinished", "Writes that only the replaced members have are lost")
     assert_cluster_complete(lab3, writes)

@@ -84,19 +84,19 @@ def test_refusals_plan_and_abort_change_nothing(lab3: Lab, tmp_path: Path) -> No
     original = fill(lab3)
     backup = back_up(lab3, tmp_path / "backups")
     put(lab3, lab3.hosts[0], LATE_KEY, b"would be lost")
-    assert_refused(run_unchanged(lab3, "--restore", str(backup)), "--accept-loss")
+    assert_refused(run_unchanged(lab3, "--restore", str(backup)), "--accept-loss", verdict="unproven")
 
     corrupt(lab3, lab3.hosts)
     damaged, content = tmp_path / "damaged.db", (backup / "snapshot.db").read_bytes()
     assert b"overwritten" in content
     damaged.write_bytes(content.replace(b"overwritten", b"Overwritten"))  # only the checksum reveals this
-    assert_refused(run_unchanged(lab3, "--restore", str(damaged)), "checksum")
+    assert_refused(run_unchanged(lab3, "--restore", str(damaged)), "checksum", verdict="unproven")
     assert_outcome(run_unchanged(lab3, "--plan", "--restore", str(backup)), exit=0, outcome="plan", verdict="restore")
 
     before, old_data = lab3.checksums(), data_files(lab3)
     kill_after(lab3, "InstallRestored", "--restore", str(backup))
     assert not_undone(before, lab3.checksums()) != []
-    assert_undone(lab3, before)
+    assert_undone(lab3, before, verdict="unproven")
     assert data_files(lab3) == old_data
 
     assert_succeeded(run(lab3, "--restore", str(backup)))
@@ -139,7 +139,7 @@ def test_host_that_was_away_is_taken_in(lab3: Lab, tmp_path: Path) -> None:
     lab3.wait_peers_listen([away])
     assert_restored(lab3, original, present)
     done = run(lab3)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_restored(lab3, original)
     lab3.run(away, f"grep -r 'only on the host that is away' /var/lib/etcd/{MOVED_ASIDE}/member/wal")
 

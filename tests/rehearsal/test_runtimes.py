@@ -111,9 +111,9 @@ def with_parked_manifest(lines: set[str]) -> set[str]:
     return {"pods-stopped", *(line.replace(active, parked) for line in lines)}
 
 
-def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str, list[str]]) -> None:
+def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str, list[str]], *, verdict: str) -> None:
     all_of_them = f"{len(lab.hosts)} of {len(lab.hosts)} members"
-    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=[all_of_them])
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=[all_of_them])
     assert done.summary["unknown_changes"] == []
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
@@ -123,7 +123,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
     record = {"/var/lib/requorum/restored.json"} if is_bumped else set()
     assert {line.split()[0] for line in changed} - {"/etc/etcd/etcd.conf"} == record
     if lab.record.spec.topology == "static-pod":
-        assert (done.summary["verdict"] == "lost") == (NO_OC in done.flat)
+        assert (verdict == "lost") == (NO_OC in done.flat)
         assert_saved_by_oc(lab, done)
     if lab.record.spec.topology in ON_MASTERS:
         assert_masters_serve(lab, list(lab.hosts), [], "after")
@@ -171,7 +171,7 @@ def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str
     assert f"etcd Version: {etcd_of(lab.record.spec)}\n" in lab.run(lab.hosts[0], f"{prefix}etcd --version").stdout
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    assert_recovered(lab, run(lab), writes, before)
+    assert_recovered(lab, run(lab), writes, before, verdict="lost")
     assert_survives_restarts(lab, writes)
 
 
@@ -191,8 +191,7 @@ def test_hosts_unreachable_and_back_later(labs: Labs, tmp_path: Path, topology: 
 
     lab.boot(*lost, wipe=True)
     done = run(lab, inventory=inventory)
-    assert done.summary["verdict"] == "unfinished"
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="unfinished")
     assert_survives_restarts(lab, writes)
 
 
@@ -203,7 +202,7 @@ def test_three_of_five(labs: Labs, topology: str) -> None:
     lab = given(labs, topology, members=5)
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    assert_recovered(lab, run(lab, "-n", "3"), writes, before)
+    assert_recovered(lab, run(lab, "-n", "3"), writes, before, verdict="lost")
     assert_survives_restarts(lab, writes)
 
 
@@ -219,7 +218,7 @@ def test_another_etcd_on_the_host(labs: Labs, runtime: str) -> None:
     grow_tail(lab, survivor_of(lab))
     lab.boot(*lost_hosts(lab))
     done = run(lab)
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="lost")
     assert_tail_kept(done)
 
 
@@ -236,8 +235,7 @@ def test_abort_before_the_forced_start(labs: Labs, tmp_path: Path, runtime: str)
     assert killed.returncode == -9, killed.stdout
     assert "ETCD_FORCE_NEW_CLUSTER=true\n" in lab.run(survivor, "cat /etc/etcd/etcd.conf").stdout
     done = run(lab, "--abort")
-    verdict = str(done.summary["verdict"])
-    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=["Every host is back in its original state."])
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=["Every host is back in its original state."])
     for host, lines in files(lab).items():
         emptied_pod = runtime == "static-pod" and host != survivor.short
         assert set(lines) == (with_parked_manifest(set(before[host])) if emptied_pod else set(before[host])), host
@@ -246,8 +244,7 @@ def test_abort_before_the_forced_start(labs: Labs, tmp_path: Path, runtime: str)
     if runtime == "static-pod":
         remove_exited_containers(lab, lost_hosts(lab))
     again = run(lab)
-    assert_recovered(lab, again, writes, before)
-    assert again.summary["verdict"] == "lost"
+    assert_recovered(lab, again, writes, before, verdict="lost")
 
 
 @full
@@ -278,7 +275,7 @@ def test_pod_that_starts_long_after_its_fence_does_not_stop_the_run(labs: Labs, 
         wait.until(lambda: running.done() or (tmp_path / "ended").exists(), "step 23 has seen etcd", 300)
         on_emptied("systemctl stop holder || true")
     done = running.result()
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="lost")
     assert '"kind":"wait-began","step":"test_remove_survivor_probe[' in done.journal.read_text(encoding="utf-8")
 
 
@@ -297,7 +294,7 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
     pid = lab.run(survivor, "pidof etcd").stdout
     done = run(lab, "--abort")
     says = ["Every host is back in its original state."]
-    assert_outcome(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=says)
     assert pid not in lab.run(survivor, "pidof etcd", check=False).stdout, (
         "etcd still runs from the manifest without the probe"
     )
@@ -305,23 +302,23 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
         assert set(lines) == (
             set(before[host]) if host == survivor.short else with_parked_manifest(set(before[host]))
         ), host
-    assert_recovered(lab, run(lab), writes, before)
+    assert_recovered(lab, run(lab), writes, before, verdict="lost")
 
 
 @full
 @each_runtime
 @pytest.mark.parametrize(
-    "point",
+    ("point", "verdict"),
     [
-        "test_fence[{lost}] change 1",
-        "test_stop_survivor[{survivor}] change 1",
-        "test_force_new_cluster[{survivor}] change {forced}",
-        "test_force_new_cluster[{survivor}] change {started}",
-        "test_restart_without_force[{survivor}] change 1",
-        "test_restart_without_force[{survivor}] change 2",
+        ("test_fence[{lost}] change 1", "lost"),
+        ("test_stop_survivor[{survivor}] change 1", "lost"),
+        ("test_force_new_cluster[{survivor}] change {forced}", "lost"),
+        ("test_force_new_cluster[{survivor}] change {started}", "unfinished"),
+        ("test_restart_without_force[{survivor}] change 1", "unfinished"),
+        ("test_restart_without_force[{survivor}] change 2", "unfinished"),
     ],
 )
-def test_killed_and_rerun(labs: Labs, runtime: str, point: str) -> None:
+def test_killed_and_rerun(labs: Labs, runtime: str, point: str, verdict: str) -> None:
     lab = given(labs, runtime)
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -331,7 +328,9 @@ def test_killed_and_rerun(labs: Labs, runtime: str, point: str) -> None:
     assert killed.returncode == -9, killed.stdout
     done = run(lab)
     assert done.exit == 0, done.output
-    assert_recovered(lab, done, writes, before)
+    if runtime in ON_MASTERS and point.endswith("{forced}"):  # With a bump, that change installs the forced copy.
+        verdict = "unfinished"
+    assert_recovered(lab, done, writes, before, verdict=verdict)
 
 
 @full
@@ -344,7 +343,7 @@ def test_killed_while_the_probe_is_removed(labs: Labs, change: int) -> None:
     point = f"test_remove_survivor_probe[{lab.host(survivor_of(lab)).name}] change {change}"
     killed = sabotaged(lab, {"point": point, "how": "after"})
     assert killed.returncode == -9, killed.stdout
-    assert_recovered(lab, run(lab), writes, before)
+    assert_recovered(lab, run(lab), writes, before, verdict="lost")
 
 
 @full
@@ -359,7 +358,7 @@ def test_killed_and_the_fenced_host_boots(labs: Labs) -> None:
     lab.reboot(fenced)
     remove_exited_containers(lab, [fenced])
     done = run(lab)
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="lost")
 
 
 @full
@@ -396,7 +395,7 @@ def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed", reboot_survivor=True)
     done = run(lab)
-    assert_recovered(lab, done, writes, before)
+    assert_recovered(lab, done, writes, before, verdict="lost")
 
 
 @full

@@ -69,7 +69,7 @@ def test_only_member_is_salvaged(labs: Labs, kind: str) -> None:
     damage(lab, DAMAGE[kind])
     done = run(lab)
     if kind in ("wal-truncated", "wal-missing"):
-        assert_refused(done, "[replay-would-lose-data]", "--accept-loss")
+        assert_refused(done, "[replay-would-lose-data]", "--accept-loss", verdict="unproven")
         print(done.output)
         done = run(lab, "--accept-loss")
     assert_succeeded(done, "This run will salvage")
@@ -127,11 +127,11 @@ def test_salvage_is_planned_aborted_and_resumed(labs: Labs) -> None:
 
     before = lab.checksums()
     kill_after(lab, "InstallRestored")
-    assert_undone(lab, before)
+    assert_undone(lab, before, verdict="unproven")
 
     approved = ("--plan-file", str(planned.folder))
     kill_after(lab, "MoveAside", *approved)
-    assert_refused(run(lab, "--to-revision", "5"), "[restore-other-snapshot]")
+    assert_refused(run(lab, "--to-revision", "5"), "[restore-other-snapshot]", verdict="unproven")
     kill_after(lab, "StartEtcd", *approved)
     assert_succeeded(run(lab, *approved))
     assert_restored(lab, original)
@@ -145,8 +145,8 @@ def test_return_to_a_revision_is_resumed_and_not_repeated(labs: Labs) -> None:
     good = put(lab, host, LATE_KEY, b"wanted")
     wanted = Original(keys_of(lab, host), original.ids)
     lab.etcdctl(host, "del", "--prefix", KEYS.decode())
-    assert_refused(run_unchanged(lab, "--to-revision", "9999"), "[revision-unreachable]")
-    assert_refused(run_unchanged(lab, "--to-revision", str(good)), "--accept-loss")
+    assert_refused(run_unchanged(lab, "--to-revision", "9999"), "[revision-unreachable]", verdict="unproven")
+    assert_refused(run_unchanged(lab, "--to-revision", str(good)), "--accept-loss", verdict="unproven")
 
     kill_after(lab, "StageRestore", "--to-revision", str(good - 1), "--accept-loss")
     assert_succeeded(run(lab, "--to-revision", str(good - 1)))
@@ -222,7 +222,7 @@ def test_rescue_of_a_serving_member_is_aborted_resumed_and_not_repeated(labs: La
     assert keys_of(lab, host) != original.keys
     refused = run(lab, "--rescue")
     print(refused.output)
-    assert_refused(refused, "from intact pages", "--rescue", "--accept-loss")
+    assert_refused(refused, "from intact pages", "--rescue", "--accept-loss", verdict="unproven")
 
     asked = ("--rescue", "--accept-loss")
     kill_after(lab, "InstallRestored", *asked)
@@ -275,7 +275,7 @@ def test_members_whose_keys_differ_are_salvaged(lab3: Lab, intact: int) -> None:
     done = run(lab3, "--accept-loss")
     if intact == 1:
         choice = ("--survivor", lab3.hosts[1].name)
-        assert_refused(done, "[members-differ]", "1 key: /balance", " ".join(choice))
+        assert_refused(done, "[members-differ]", "1 key: /balance", " ".join(choice), verdict="unproven")
         done = run(lab3, *choice, "--accept-loss")
     assert_succeeded(done, *(["1 key: /balance"] if intact == 2 else []))
     assert_restored(lab3, original)

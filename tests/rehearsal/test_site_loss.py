@@ -50,7 +50,12 @@ def test_a_lost_site_is_restored_from_s3(
     advised = re.search(r"--restore '?s3://.* --identity KEY_FILE", searched.output)
     assert advised, searched.output
     restore = [*shlex.split(advised[0])[:-1], str(key)]
-    assert_refused(run(lab3, *restore, inventory=inventory), "No host has etcd's certificates", "requorum extract")
+    assert_refused(
+        run(lab3, *restore, inventory=inventory),
+        "No host has etcd's certificates",
+        "requorum extract",
+        verdict="restore",
+    )
 
     for host in lab3.hosts:
         lab3.run(host, "rm -r /etc/etcd")

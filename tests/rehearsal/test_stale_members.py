@@ -106,7 +106,13 @@ def test_between_an_interrupted_run_and_the_next(
         assert changes(again) == []
         lab3.wait_healthy([SURVIVOR, *back])
         again = run(lab3, inventory=inventory)
-    assert_outcome(again, exit=0, outcome="recovered", verdict=str(again.summary["verdict"]))
+    if back == LOST:
+        verdict = "unfinished"
+    elif point == FORCE_IS_SET:  # The survivor is stopped, so the host that is back has no quorum.
+        verdict = "restartable"
+    else:
+        verdict = "degraded"
+    assert_outcome(again, exit=0, outcome="recovered", verdict=verdict)
     assert not [c for c in changes(again) if "FORCE_NEW_CLUSTER" in c.shown]
     if back == LOST:
         assert_not_forced(lab3, writes)
@@ -355,7 +361,7 @@ def test_a_reboot_does_not_start_the_survivor(lab3: Lab, tmp_path: Path, point: 
     lab3.boot(*LOST)
     lab3.wait_healthy(LOST)
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
+    assert_outcome(undone, exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED])
     assert_not_forced(lab3, writes)
 
 

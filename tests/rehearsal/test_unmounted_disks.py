@@ -69,7 +69,7 @@ def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp
     assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
     undone = run(lab, "--abort", inventory=inventory)
-    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]))
+    assert_outcome(undone, exit=0, outcome="aborted", verdict="restartable")
     start(lab, [unmounted])  # as advised; the abort leaves it stopped, because it had no data in the survey
     lab.wait_healthy([survivor, unmounted], within=60)
     lab.boot(unreachable)

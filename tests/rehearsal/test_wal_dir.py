@@ -60,7 +60,7 @@ def test_an_abort_moves_the_wal_back_to_its_own_directory(lab3: Lab) -> None:
     assert ".wal" in lab3.run(gone, "ls /var/lib/etcd/openshift-backup-requorum-*/log/1").stdout
     done = run(lab3, "--abort")
     says = [f"{gone}.example.com: Move the data back.", "Every host is back in its original state."]
-    assert_outcome(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
+    assert_outcome(done, exit=0, outcome="aborted", verdict="unfinished", says=says)
     assert tree(lab3, gone, "/var/lib/etcd", WAL_PARENT) == before
     assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_cluster_complete(lab3, writes)
