@@ -16,12 +16,12 @@ from requorum.engine import locks
 from requorum.engine.survey import wal_cache
 from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
-from requorum.plugin.cluster import cluster_of
 from requorum.plugin.controller import WAL_KEY, WORKER_INPUT_KEY, Controller
 from requorum.plugin.output import progress_hooks
 from requorum.plugin.output.confirm import SiteSteps
 from requorum.plugin.plans import approval as plan_approval
 from requorum.plugin.plans import simulation as plan_simulation
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.readiness import ReadinessRunner
 from requorum.plugin.scheduling.runner import StepRunner
@@ -65,7 +65,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     alluredir.take_over(config)
     if run.changes:
         locks.share_lock(run)
-        cluster_of(run).extras.begin_worker()
+        hooks_of(run).begin_worker()
     _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
 
 

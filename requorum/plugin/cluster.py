@@ -17,14 +17,13 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.base_run import BaseRun
 from requorum.inventory import Inventory
 from requorum.plugin.output.screen import Write
+from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
-from requorum.procedures.description import Descriptions, Item, SomeRun_co
+from requorum.procedures.description import Descriptions, SomeRun_co
 from requorum.request import Request
 
 if TYPE_CHECKING:
     from requorum.engine.survey.cluster_status import ClusterStatus
-    from requorum.plugin.site.collection import SiteCollection
-    from requorum.plugin.steps.step import Step
 
 IMPLEMENTATIONS = {
     "hosts": "requorum.plugin.hosts.cluster:HostCluster",
@@ -93,10 +92,6 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
         """What the run does, in words."""
 
     @abstractmethod
-    def targets(self, step: Step) -> Sequence[object]:
-        """Return the names of the hosts on which a step runs, as pytest's parameters."""
-
-    @abstractmethod
     def members_table(self) -> str:
         """Return a table with one row for each member."""
 
@@ -109,8 +104,8 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
         """Return the figures for `check --json` and for metrics."""
 
     @abstractmethod
-    def plan_basis(self, sites: SiteCollection | None) -> Basis:
-        """Return what a plan depends on. Raises RemoteError."""
+    def plan_basis(self, site_files: dict[str, str]) -> Basis:
+        """Return what a plan depends on, given the hash of each file of the site steps. Raises RemoteError."""
 
     @abstractmethod
     def plan_in_force(self) -> str:
@@ -120,66 +115,19 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
     def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
         """Return what the members that are missing at the end are waiting for."""
 
-    @property
-    def extras(self) -> Extras:
-        """What only some deployments add to a run."""
-        return Extras()
+    # Steps
 
+    @abstractmethod
+    def targets(self, step: Step) -> Sequence[object]:
+        """Return the names of the hosts on which a step runs, as pytest's parameters."""
 
-class Extras:
-    """The points at which a deployment may add to a run. By default, it adds nothing."""
-
-    def run_early_steps(self, config: pytest.Config) -> bool:
-        """Run any steps that precede the confirmation, and return whether they have passed."""
-        return True
-
-    def begin_steps(self) -> None:
-        """Start any work that the controller does beside the steps."""
-
-    def end_steps(self, write: Write) -> None:
-        """Finish that work."""
-
-    def begin_worker(self) -> None:
-        """Prepare a worker of a run that changes the cluster."""
-
-    def record_end(self, *, has_succeeded: bool) -> None:
-        """Journal what later runs should know."""
-
+    @abstractmethod
     def is_later(self, step: Step, host: str) -> bool:
         """Return whether a host has to wait for the step's other hosts."""
-        return False
 
-    def is_finishing(self, plan: str) -> bool:
-        """Return whether the recovery under this plan has removed its marker, but has not ended."""
-        return False
-
-    def reword_writable(self, text: str) -> str:
-        """Return what to note in place of the end of an outage, if the cluster has had quorum all along."""
-        return ""
-
+    @abstractmethod
     def explain(self, failure: Failure, *, with_log: bool) -> Failure:
         """Return a failure with any causes that can be found for it."""
-        return failure
-
-    def describe_wait(self, began: float, now: float) -> list[str]:
-        """Return what a survey is waiting for. The times are monotonic."""
-        return [f"for the survey to finish ({now - began:.0f} s so far)"]
-
-    def describe_commands(self) -> Sequence[Item]:
-        """Return the commands with which the run may stop and start etcd, if it does not use etcd's definition."""
-        return ()
-
-    def describe_client_changes(self) -> Sequence[Item]:
-        """Return what the run changes for clients of etcd."""
-        return ()
-
-    def describe_unevaluated(self) -> str:
-        """Return a line that names the hosts whose preconditions could not be evaluated."""
-        return ""
-
-    def describe_dangers(self, final: Diagnosis) -> list[str]:
-        """Return what makes the run a failure even though its steps have passed."""
-        return []
 
 
 def implementation_for(inventory: Inventory) -> type[ManagedCluster[BaseRun]]:

@@ -35,6 +35,7 @@ from requorum.plugin.output.screen import Screen
 from requorum.plugin.output.survey import describe_survey, reporting_progress
 from requorum.plugin.output.terminal import BriefFollower, Follower, display_name
 from requorum.plugin.plans.approval import Approval, PlanWriter
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
 from requorum.plugin.steps.failure import failure_block
@@ -124,7 +125,7 @@ class Controller(StepRunner):
         if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
             self._follower = self._new_follower()
             self._follower.start()
-            self.cluster.extras.begin_steps()
+            hooks_of(self.run).begin_steps()
 
     def _new_follower(self) -> Follower:
         run, option = self.run, self._config.option
@@ -165,7 +166,7 @@ class Controller(StepRunner):
         """Get the confirmation and the locks. Neither is needed if a step will refuse before anything can change."""
         run = self.run
         with reporting_progress(run, self._write, self._status):
-            if not self.cluster.extras.run_early_steps(self._config):
+            if not hooks_of(self.run).run_early_steps(self._config):
                 return
         self._approval.require(self.sites)
         confirm(run, self._config, self._write)
@@ -271,7 +272,7 @@ class Controller(StepRunner):
         if self._config.option.collectonly:
             return
         self._resolve_interrupted_steps()
-        self.cluster.extras.end_steps(self._write)
+        hooks_of(self.run).end_steps(self._write)
         final: Diagnosis | None = self.run.current_diagnosis
         if self.run.changes and self.run.acts:
             should_serve = self._procedure.must_end_serving and not session.testsfailed
@@ -353,7 +354,7 @@ class Controller(StepRunner):
         if self._plan_writer and not self._config.option.collectonly:
             self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
         try:
-            self.cluster.extras.record_end(has_succeeded=ended.exit == 0)
+            hooks_of(self.run).record_end(has_succeeded=ended.exit == 0)
             self.run.journal.add(self._last_record)
         except JournalError as error:
             self._write_error("The outcome is missing from the journal.", error)

@@ -22,6 +22,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.base_run import BaseRun
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import unique
+from requorum.plugin.run_hooks import hooks_of
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
@@ -165,7 +166,7 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         answer = [*count, *awaits, *_remarks(run)]
         if not total.changed:
             answer += [UNCHANGED if awaits else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
-    if final is not None and (dangers := cluster_of(run).extras.describe_dangers(final)):
+    if final is not None and (dangers := hooks_of(run).describe_dangers(final)):
         answer = [*dangers, *(count if code == DONE else answer)]
         result, code = ("failed", FAILED) if code == DONE else (result, code)
     return Ended(
@@ -226,7 +227,7 @@ def _dry_run(run: BaseRun, total: Tally) -> str:
     if run.mode == "checks":
         return "Every check passed."
     if run.checks_readiness:
-        left_out = cluster_of(run).extras.describe_unevaluated()
+        left_out = hooks_of(run).describe_unevaluated()
         return f"Every precondition that can be evaluated on a healthy cluster is met.{left_out}"
     if not run.acts:
         return "There is nothing to do."

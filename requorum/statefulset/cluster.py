@@ -15,13 +15,13 @@ from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status, list_expiries
 from requorum.inventory import Inventory
 from requorum.inventory.statefulset import StatefulSetInventory
-from requorum.plugin.cluster import Console, Extras, ManagedCluster
+from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.options import usage_error
 from requorum.plugin.output.layout import labelled, table
 from requorum.plugin.output.survey import reporting_progress
-from requorum.plugin.site.collection import SiteCollection
+from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
-from requorum.plugin.steps.step import INSPECT_HOST, Step
+from requorum.plugin.steps.step import INSPECT_HOST
 from requorum.procedures.description import Descriptions
 from requorum.remote.control_lock import LockedError
 from requorum.request import Request
@@ -136,7 +136,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
             quota_bytes=find_quota(survey.serving[0].settings),
         )
 
-    def plan_basis(self, sites: SiteCollection | None) -> Basis:
+    def plan_basis(self, site_files: dict[str, str]) -> Basis:
         run = self.run
         work = run.work
         roles = self.procedures.leading.plan_roles()
@@ -152,7 +152,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
             removals=sorted(f"{member_id:x}" for member_id in work.removals),
             last_wal_index=0,
             finished_recoveries=[],
-            site_files={},
+            site_files=site_files,
             snapshot=(work.rebuild.request or "a salvage") if work.rebuild else "",
             decisions=list(run.inventory.decisions.flags),
         )
@@ -165,27 +165,18 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
             return [f"Requorum has fenced {', '.join(self.run.work.fenced)}."]
         return [f"Run the recovery again once {', '.join(missing)} can run."] if missing else []
 
-    @property
-    def extras(self) -> Extras:
-        return _PodExtras(self.run)
-
-
-class _PodExtras(Extras):
-    def __init__(self, run: StatefulSetRun) -> None:
-        self._run = run
-
     def explain(self, failure: Failure, *, with_log: bool) -> Failure:
         """Exchange the general advice, which is about a host, for advice about pods."""
         advice = lines(
             "Run the same command again. Its survey looks for the cause. To see the state of the pods, run:",
-            self._run.inventory.target.command("get", "pods"),
+            self.run.inventory.target.command("get", "pods"),
         )
         next_steps = tuple(advice if text == INSPECT_HOST else text for text in failure.next_steps)
         return replace(failure, next_steps=next_steps)
 
     def is_later(self, step: Step, host: str) -> bool:
         """A new claim is bound last, so that it cannot take the node to which another member's volume is tied."""
-        replica = self._run.survey.replicas.get(host)
+        replica = self.run.survey.replicas.get(host)
         return step.on == On.REPLACED and replica is not None and not replica.has_volume
 
 

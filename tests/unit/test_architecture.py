@@ -7,7 +7,9 @@ import re
 import sys
 from collections.abc import Iterator
 from functools import cache
+from graphlib import CycleError, TopologicalSorter
 from importlib.metadata import packages_distributions
+from importlib.util import resolve_name
 from pathlib import Path
 
 import pytest
@@ -76,6 +78,53 @@ def test_steps_and_checks_import_only_the_api() -> None:
 def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> None:
     specific = re.compile(r"openshift|flannel|etcd\.conf\b", re.IGNORECASE)
     assert [path for path in files("requorum/diagnosis") if specific.search(path.read_text(encoding="utf-8"))] == []
+
+
+def find_import_cycle(root: Path, paths: list[Path]) -> list[str]:
+    """Return the modules of a cycle among these files, if any. Imports for type checking and within functions count."""
+    modules = {}
+    for path in paths:
+        name = ".".join(path.relative_to(root).with_suffix("").parts)
+        modules[name.removesuffix(".__init__")] = path
+
+    graph: TopologicalSorter[str] = TopologicalSorter()
+    for name, path in modules.items():
+        package = ".".join(path.parent.relative_to(root).parts)
+        for node in nodes(path):
+            if isinstance(node, ast.Import):
+                graph.add(name, *(alias.name for alias in node.names))
+            elif isinstance(node, ast.ImportFrom):
+                source = resolve_name("." * node.level + (node.module or ""), package)
+                for alias in node.names:
+                    submodule = f"{source}.{alias.name}"
+                    graph.add(name, submodule if submodule in modules else source)
+    try:
+        graph.prepare()
+    except CycleError as error:
+        return error.args[1]
+    return []
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import package.first",
+        "from . import first",
+        "if TYPE_CHECKING: from package.first import First",
+        "def late(): from package import first",
+    ],
+)
+def test_an_import_cycle_is_recognized(source: str, tmp_path: Path) -> None:
+    package = tmp_path / "package"
+    package.mkdir()
+    (package / "first.py").write_text("from package.second import Second")
+    (package / "second.py").write_text(source)
+    assert set(find_import_cycle(tmp_path, list(package.iterdir()))) == {"package.first", "package.second"}
+
+
+def test_the_files_of_the_plugin_have_no_import_cycle() -> None:
+    """import-linter looks for cycles between whole folders, and the plugin's folders may use each other."""
+    assert find_import_cycle(PROJECT, files("requorum/plugin")) == []
 
 
 DETECTION = {

@@ -26,7 +26,7 @@ import pytest
 
 from requorum import _compat, api
 from requorum.engine.roles import LocalRole
-from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.statefulset.api import On
 from tests.releases import FIFTH, FIRST, FOURTH, PROJECT, RELEASES, SECOND, SIXTH, THIRD, check_out
 from tests.unit.released_steps import Checker

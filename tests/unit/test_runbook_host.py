@@ -20,7 +20,7 @@ from requorum.facts.host import MissingFactError
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
 from requorum.plugin.steps.assertions import ProblemsFoundError
-from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
 from runbook import test_2_backup, test_5_rejoin, test_stale_members

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.engine.run import Run
-from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.procedures.decision import give_verdict
 from requorum.procedures.manual_force import ManualForceRepair
 from runbook import test_manual_attempts as steps

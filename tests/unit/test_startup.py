@@ -32,7 +32,7 @@ from requorum.platforms.registry import platforms_for
 from requorum.plugin import activation, fixtures
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.scheduling.selection import targets
-from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.procedures import decision, inspection
 from requorum.procedures.registry import Procedures
 from tests.unit.builders import emptied, inventory, leaderless, survey

@@ -7,37 +7,30 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import pytest
-
 from requorum import invocation
 from requorum.audit.journal.records import Mode
 from requorum.audit.plan_file import Basis
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine import locks, waits
-from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.host import Host
 from requorum.engine.roles import Role
 from requorum.engine.run import Run, new_run
-from requorum.engine.survey.describe import describe_commands
 from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import early_changes
-from requorum.plugin.cluster import Console, Extras, ManagedCluster
+from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.hosts import outcome, steps, survey
-from requorum.plugin.hosts.fetching import finish_fetching
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import labelled
-from requorum.plugin.output.screen import Write
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.plans.basis import basis_of
 from requorum.plugin.scheduling import early, selection
-from requorum.plugin.site.collection import SiteCollection
+from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
-from requorum.plugin.steps.step import Step
 from requorum.plugin.untested_version import check_version
 from requorum.procedures import inspection
-from requorum.procedures.description import Descriptions, Item
+from requorum.procedures.description import Descriptions
 from requorum.procedures.registry import Procedures
 from requorum.request import Request
 
@@ -129,8 +122,8 @@ class HostCluster(ManagedCluster[Run]):
 
         return cluster_status(self.run.inventory, self.run.reached.values(), self.run.current_diagnosis)
 
-    def plan_basis(self, sites: SiteCollection | None) -> Basis:
-        return basis_of(self.run, sites)
+    def plan_basis(self, site_files: dict[str, str]) -> Basis:
+        return basis_of(self.run, site_files)
 
     def plan_in_force(self) -> str:
         return max((facts.marker.plan for facts in self.run.reached.values() if facts.marker), default="")
@@ -138,71 +131,12 @@ class HostCluster(ManagedCluster[Run]):
     def describe_awaited(self, final: Diagnosis, missing: Sequence[str]) -> list[str]:
         return outcome.describe_awaited(self.run, final, missing)
 
-    @property
-    def extras(self) -> Extras:
-        return _HostExtras(self.run)
-
-
-class _HostExtras(Extras):
-    def __init__(self, run: Run) -> None:
-        self._run = run
-
-    def run_early_steps(self, config: pytest.Config) -> bool:
-        return early.run_early_steps(config, self._run)
-
-    def begin_steps(self) -> None:
-        run = self._run
-        if Procedures(run).leading.must_end_serving and run.has_all_locks and run.inventory.backup.fetch:
-            run.resource(BackgroundFetch, BackgroundFetch).start()
-
-    def end_steps(self, write: Write) -> None:
-        if fetching := self._run.resources.by_type.pop(BackgroundFetch, None):
-            finish_fetching(fetching, write)
-
-    def begin_worker(self) -> None:
-        locks.share_host_locks(self._run)
-        for dialler in self._run.diallers.values():
-            dialler.watch()
-
-    def record_end(self, *, has_succeeded: bool) -> None:
-        if has_succeeded or not self._run.has_all_locks:  # A step may have failed because a host came back.
-            waits.record_waits(self._run)
-
     def is_later(self, step: Step, host: str) -> bool:
-        if step.on == Role.JOINERS and host not in self._run.added:
+        if step.on == Role.JOINERS and host not in self.run.added:
             return True
-        return step.survivor_first and host != self._run.current_diagnosis.survivor
-
-    def is_finishing(self, plan: str) -> bool:
-        """Only the marker of the forced start is left then."""
-        diagnosis = self._run.current_diagnosis
-        survivor = self._run.reached.get(diagnosis.survivor)
-        if not (survivor and survivor.api.is_healthy and survivor.forced_by and survivor.forced_by.plan == plan):
-            return False
-        return not (diagnosis.others or diagnosis.joiners or diagnosis.removals or diagnosis.missing)
-
-    def reword_writable(self, text: str) -> str:
-        return steps.reword_writable(self._run, text)
+        return step.survivor_first and host != self.run.current_diagnosis.survivor
 
     def explain(self, failure: Failure, *, with_log: bool) -> Failure:
         if with_log:
-            failure = steps.with_logged_errors(failure, self._run)
-        return steps.with_full_disks(failure, self._run)
-
-    def describe_wait(self, began: float, now: float) -> list[str]:
-        return survey.describe_wait(self._run, began, now)
-
-    def describe_commands(self) -> Sequence[Item]:
-        return describe_commands(self._run.reached.values())
-
-    def describe_client_changes(self) -> Sequence[Item]:
-        return self._run.planned_client_changes()
-
-    def describe_unevaluated(self) -> str:
-        unreachable = [name for name in self._run.inventory.all_names if name not in self._run.all_reached]
-        if not unreachable:
-            return ""
-        return f"\nUnreachable, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
-
-    def describe_dangers(self, final: Diagnosis) -> list[str]:
-        return outcome.describe_unfenced(self._run, final)
+            failure = steps.with_logged_errors(failure, self.run)
+        return steps.with_full_disks(failure, self.run)

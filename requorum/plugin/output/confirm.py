@@ -15,9 +15,10 @@ from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import flowed, labelled, merge_hosts, wrap
 from requorum.plugin.output.pytest_output import uncaptured
 from requorum.plugin.output.screen import Write, is_brief
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.signals import STOP_SIGNALS
+from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
-from requorum.plugin.steps.step import Step
 from requorum.procedures.base import Item
 from requorum.procedures.consequences import NOT_BINDING
 from requorum.remote.errors import AdvisedError
@@ -74,8 +75,8 @@ def _items(run: BaseRun) -> Iterator[Item]:
         yield from procedure.consequences()
     if run.inventory.decisions and not procedures.leading.terms.is_rollback:
         yield "Decided", " ".join(f"`{flag}`" for flag in run.inventory.decisions.flags)
-    yield from cluster_of(run).extras.describe_commands()
-    yield from cluster_of(run).extras.describe_client_changes()
+    yield from hooks_of(run).describe_commands()
+    yield from hooks_of(run).describe_client_changes()
     yield from procedures.leading.exceptions()
     yield from (("Site step", f"{step.number} {step.title}") for step in steps)
     if steps and not procedures.leading.terms.is_rollback:

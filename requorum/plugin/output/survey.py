@@ -16,6 +16,7 @@ from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.alike import merge_alike
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, labelled
 from requorum.plugin.output.screen import Write
+from requorum.plugin.run_hooks import hooks_of
 from requorum.problems import Problem
 
 FIRST_REPORT_SECONDS, REPORT_SECONDS = 2.0, 5.0
@@ -45,14 +46,14 @@ def reporting_progress(run: BaseRun, write: Write, status: Callable[[str], None]
     def report() -> None:
         delay = FIRST_REPORT_SECONDS
         while not finished.wait(delay):
-            write(labelled("waiting", *cluster_of(run).extras.describe_wait(began, time.monotonic())), "")
+            write(labelled("waiting", *hooks_of(run).describe_wait(began, time.monotonic())), "")
             delay = REPORT_SECONDS
 
     def report_briefly() -> None:
         seconds = 0
         while status and not finished.wait(1):
             seconds += 1
-            what = ", ".join(cluster_of(run).extras.describe_wait(began, time.monotonic()))
+            what = ", ".join(hooks_of(run).describe_wait(began, time.monotonic()))
             status(f"{'waiting':{LABEL_WIDTH}}{what}")
             if seconds % BRIEF_REPORT_SECONDS == 0:
                 write(labelled("waiting", what), "")

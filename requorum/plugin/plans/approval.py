@@ -29,8 +29,9 @@ from requorum.plugin.output.confirm import NotConfirmedError, plan_summary
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.plans import differences as plan_differences
-from requorum.plugin.plans.basis import placeholders_of, simulated_changes
+from requorum.plugin.plans.basis import hash_site_files, placeholders_of, simulated_changes
 from requorum.plugin.plans.simulation import SimulationError, simulate
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.collection import SiteCollection
 
 _WITHOUT = "To go on without an approved plan, omit --plan-file."
@@ -103,7 +104,7 @@ class Approval:
                 [f"{began} This one is {approved.sha256[:12]}."],
                 f"Resume with that plan. It is the {plan_file.NAME} in the directory of each run under it.\n{_WITHOUT}",
             )
-        is_resumed = bool(in_force) or cluster_of(run).extras.is_finishing(approved.sha256)
+        is_resumed = bool(in_force) or hooks_of(run).is_finishing(approved.sha256)
         differences = self._differences(approved, sites, is_resumed=is_resumed)
         if differences and is_resumed:
             self._refuse(approved, differences, f"Undo the difference, then run the same command again.\n{_WITHOUT}")
@@ -131,7 +132,7 @@ class Approval:
 
     def _differences(self, approved: Approved, sites: SiteCollection | None, *, is_resumed: bool) -> list[str]:
         run, plan = self._run, approved.plan
-        now = cluster_of(run).plan_basis(sites)
+        now = cluster_of(run).plan_basis(hash_site_files(sites))
         if is_resumed:
             return plan_differences.on_resume(plan.basis, now)
         differences = plan_differences.at_start(plan.basis, now)
@@ -185,7 +186,8 @@ class PlanWriter:
 
     def __init__(self, config: pytest.Config, run: BaseRun, sites: SiteCollection | None) -> None:
         self._config, self._run = config, run
-        self._basis, self._summary = cluster_of(run).plan_basis(sites), plan_summary(run).splitlines()
+        self._basis = cluster_of(run).plan_basis(hash_site_files(sites))
+        self._summary = plan_summary(run).splitlines()
         self._in_force = cluster_of(run).plan_in_force()
 
     def write(self, *, has_passed: bool) -> list[str]:

@@ -21,7 +21,7 @@ MEMBER, FENCED, REJOINS, STALE = "member", "fenced", "rejoins", "stale data"
 """Roles in a plan file."""
 
 
-def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
+def basis_of(run: Run, site_files: dict[str, str]) -> Basis:
     """Return what the run's plan depends on. Raises RemoteError."""
     diagnosis = run.current_diagnosis
     survivor = run.reached.get(diagnosis.survivor)
@@ -38,7 +38,7 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
         removals=sorted(member.hex_id for member in diagnosis.removals),
         last_wal_index=last[1] if last else 0,
         finished_recoveries=[*_final_snapshots(run, survivor.name), *_restore_record(survivor)] if survivor else [],
-        site_files=_site_files(sites),
+        site_files=site_files,
         snapshot=procedure.snapshot_hash,
         decisions=list(run.inventory.decisions.flags),
     )
@@ -76,7 +76,7 @@ def _restore_record(facts: HostFacts) -> list[str]:
     return [f"record of restore {facts.restored_by.recovery}"] if facts.restored_by else []
 
 
-def _site_files(sites: SiteCollection | None) -> dict[str, str]:
+def hash_site_files(sites: SiteCollection | None) -> dict[str, str]:
     """Return the hash of each Python file in the sites' runbook/, and of their conftest.py."""
     return {
         f"{site.label}/{file.relative_to(site.root)}": hashlib.sha256(file.read_bytes()).hexdigest()

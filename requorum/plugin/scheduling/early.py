@@ -25,8 +25,9 @@ from requorum.plugin import options
 from requorum.plugin.output.confirm import EarlyResults, SiteSteps
 from requorum.plugin.scheduling import selection
 from requorum.plugin.scheduling.concurrent import bind
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Failure, StepFailedError
-from requorum.plugin.steps.step import ATTRIBUTE, Step, StepContext, set_current_step
+from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.remote.step_local import own_step
 from requorum.threads import start_daemon
 

@@ -11,7 +11,8 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.readiness import DeferredError, assumed_outages, describe_outage
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.plugin.steps.step import ATTRIBUTE, Step, StepSkippedError, current_step, note
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
+from requorum.plugin.steps.step import StepSkippedError, current_step, note
 
 NO_PRECONDITIONS = "the step has no preconditions"
 

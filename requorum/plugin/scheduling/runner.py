@@ -44,11 +44,10 @@ from requorum.plugin.site.errors import describe_error, locate_error
 from requorum.plugin.site.nodes import PREFIX, is_plain_test, site_of, site_step_id
 from requorum.plugin.state import on_hosts
 from requorum.plugin.steps.assertions import describe_mismatch
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
 from requorum.plugin.steps.step import (
-    ATTRIBUTE,
     FIX_AND_RERUN,
-    Step,
     StepContext,
     StepSkippedError,
     fail_outside_phases,
@@ -206,7 +205,7 @@ class StepRunner:
     def place_of(self, item: pytest.Item) -> Place:
         step, host = step_of(item), host_of(item)
         order = (CONTROL_NODE, *self.run.inventory.all_names)
-        later = self.cluster.extras.is_later(step, host)
+        later = self.cluster.is_later(step, host)
         return Place(step.number, host, order.index(host), step.parallel, step.blocks, later, item.stash.get(ORDER, 0))
 
     # How a step goes

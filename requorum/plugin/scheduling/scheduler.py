@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import pytest
 
@@ -26,8 +26,6 @@ from requorum.plugin.scheduling.ordering import Placed, PlaceOf
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
-
-    from requorum.plugin.scheduling.barriers import Barriers
 
 DIRECTORY, CONTROLLER = "requorum_permits", "requorum_controller"
 """Keys of xdist's `workerinput`: the directory of the permits, and the controller's process id."""
@@ -99,10 +97,26 @@ class Lane:
     running: int | None = None
 
 
+class StepBarriers(Protocol):
+    """What the lanes need of `barriers.Barriers`, which documents these methods."""
+
+    def set_plan(self, plan: Sequence[Placed]) -> None: ...
+
+    def advance(self) -> tuple[int, ...]: ...
+
+    def block(self, reason: str) -> None: ...
+
+    def began(self, index: int) -> None: ...
+
+    def withdrew(self, index: int) -> None: ...
+
+    def interrupted(self, index: int, why: str) -> None: ...
+
+
 class Lanes:
     """An implementation of xdist's `Scheduling` protocol. The barriers decide what may start, and this carries it out."""
 
-    def __init__(self, barriers: Barriers, permits: Permits, workers: int) -> None:
+    def __init__(self, barriers: StepBarriers, permits: Permits, workers: int) -> None:
         self._barriers, self._permits, self._workers = barriers, permits, workers
         self._lanes: dict[WorkerController, Lane] = {}
         self._collections: dict[WorkerController, list[str]] = {}

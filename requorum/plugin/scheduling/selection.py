@@ -18,7 +18,7 @@ from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.scheduling import readiness
 from requorum.plugin.site import fixtures
 from requorum.plugin.site.nodes import site_of
-from requorum.plugin.steps.step import Step
+from requorum.plugin.steps.definition import Step
 from requorum.procedures.registry import Procedures
 
 _SKIPPING = ("skip", "skipif", "xfail")

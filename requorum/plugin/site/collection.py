@@ -23,7 +23,7 @@ from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_erro
 from requorum.plugin.site.fixtures import HOST_PARAMETER
 from requorum.plugin.site.nodes import is_plain_test, key_of, site_node, site_of, site_step_of, without_separators
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped
-from requorum.plugin.steps.step import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE
 
 NOWHERE = "nowhere"
 """The placeholder host of a step whose role has no hosts. Such an item is deselected."""

@@ -21,7 +21,7 @@ from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, is_site_file, locate_error
 from requorum.plugin.site.placement import Shipped, is_plain
-from requorum.plugin.steps.step import Step
+from requorum.plugin.steps.definition import Step
 
 CONFTEST = "conftest.py"
 

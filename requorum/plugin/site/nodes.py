@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from _pytest.nodes import Node
 
     from requorum.plugin.site.directories import Site
-    from requorum.plugin.steps.step import Step
+    from requorum.plugin.steps.definition import Step
 
 PREFIX = "site:"
 """The start of the node id of every site test."""

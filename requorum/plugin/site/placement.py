@@ -14,7 +14,7 @@ from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import LocalRole, Role
 from requorum.plugin import ACTS, ALWAYS
 from requorum.plugin.site.errors import SiteError
-from requorum.plugin.steps.step import ATTRIBUTE, DECLARATION, Declaration, Step
+from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
 
 BY_FIXTURES = ""
 """The role of a site step without `on`. Its fixtures decide where it runs."""

@@ -22,9 +22,11 @@ from requorum.engine.roles import CONTROL_NODE
 from requorum.facts.host import MissingFactError
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.actions import SiteAction
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
+from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
@@ -36,11 +38,6 @@ Function = TypeVar("Function", bound=Callable[..., None])
 Rollback = Callable[[Executor], str]
 """Undoes a failed step with the given executor, and returns a description of what it did."""
 
-ATTRIBUTE = "__requorum_step__"
-"""The attribute of a test function that holds its `Step`."""
-DECLARATION = "__requorum_declaration__"
-"""The attribute of a test function that holds its `Declaration`."""
-
 FIX_AND_RERUN = "Fix what was found, then run the same command again."
 INSPECT_HOST = (
     "Check the state of etcd, its service log and the free disk space on the host. Then run the same command again."
@@ -49,38 +46,6 @@ INSPECT_HOST = (
 _ErrorType = type[BaseException] | None
 _EXPECTED_ERRORS = (AssertionError, RemoteError, ChangeStoppedError, JournalError, MissingFactError)
 """Errors that get a failure block. Anything else is an interruption or a bug, and propagates unchanged."""
-
-
-@dataclass(frozen=True)
-class Step:
-    """A complete step. The `step` decorator documents the fields."""
-
-    number: float
-    title: str
-    on: str
-    when: frozenset[Verdict]
-    parallel: bool
-    destructive: bool
-    blocks: bool
-    survivor_first: bool = False
-    stage: str = ""
-    read_only: bool = False
-    needs_login: bool = True
-
-
-@dataclass(frozen=True)
-class Declaration:
-    """The arguments of the `step` decorator as a site gave them. `site.placement` checks and completes them."""
-
-    number: float | None = None
-    title: str | None = None
-    before: str | None = None
-    after: str | None = None
-    on: str | None = None
-    when: Collection[Verdict] | None = None
-    parallel: bool = False
-    blocks: bool = True
-    survivor_first: bool = False
 
 
 def step(
@@ -206,7 +171,7 @@ def note(text: str, topic: NoteTopic = "") -> None:
             moment at which the cluster accepts writes again; it is ignored if the cluster had quorum before this run.
     """
     context = current_step()
-    if topic == "writable" and (reworded := cluster_of(context.run).extras.reword_writable(text)):
+    if topic == "writable" and (reworded := hooks_of(context.run).reword_writable(text)):
         text = reworded
         topic = ""
     context.run.journal.add(Noted(context.id, context.host, text, topic))
@@ -253,7 +218,7 @@ def journal_failure(error: JournalError, context: StepContext) -> Failure:
     effect: Effect = "state unknown" if context.action_began else "nothing changed"
     phase = context.phase or "precondition"
     failure = Failure(phase, effect, CONTROL_NODE_LABEL, "the journal is writable", (str(error),), (JOURNAL_REMEDY,))
-    return cluster_of(context.run).extras.explain(failure, with_log=False)
+    return cluster_of(context.run).explain(failure, with_log=False)
 
 
 def _remedies(problems: Collection[Problem]) -> tuple[str, ...]:
@@ -305,7 +270,7 @@ class _Phase:
             return
         run, failure = current_step().run, self._failure(error, effect)
         if run.mode != "plan" and not isinstance(error, JournalError):
-            failure = cluster_of(run).extras.explain(failure, with_log=True)
+            failure = cluster_of(run).explain(failure, with_log=True)
         failure = self._roll_back(failure)
         with suppress(JournalError):  # the failure still reaches the terminal
             self._end("failed", failure)

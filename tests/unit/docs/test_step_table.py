@@ -15,7 +15,7 @@ from types import ModuleType
 import pytest
 
 from requorum import api
-from requorum.plugin.steps.step import ATTRIBUTE, Step
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.statefulset.api import On
 
 PROJECT = Path(__file__).parents[3]

@@ -12,7 +12,7 @@ from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.plugin.scheduling import ordering, runner
-from requorum.plugin.steps.step import Step
+from requorum.plugin.steps.definition import Step
 from tests.unit.builders import (
     data,
     emptied,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 
-from requorum.plugin.steps.step import ATTRIBUTE, Step
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
 
 RUNBOOK = Path(__file__).parents[4] / "runbook"
 

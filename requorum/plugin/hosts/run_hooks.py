@@ -1,0 +1,75 @@
+"""What a run on hosts does in addition to the work of every run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine import locks, waits
+from requorum.engine.backups.fetch import BackgroundFetch
+from requorum.engine.run import Run
+from requorum.engine.survey.describe import describe_commands
+from requorum.plugin.hosts import outcome, steps, survey
+from requorum.plugin.hosts.fetching import finish_fetching
+from requorum.plugin.output.screen import Write
+from requorum.plugin.run_hooks import RunHooks
+from requorum.plugin.scheduling import early
+from requorum.procedures.description import Item
+from requorum.procedures.registry import Procedures
+
+
+class HostRunHooks(RunHooks):
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def run_early_steps(self, config: pytest.Config) -> bool:
+        return early.run_early_steps(config, self._run)
+
+    def begin_steps(self) -> None:
+        run = self._run
+        if Procedures(run).leading.must_end_serving and run.has_all_locks and run.inventory.backup.fetch:
+            run.resource(BackgroundFetch, BackgroundFetch).start()
+
+    def end_steps(self, write: Write) -> None:
+        if fetching := self._run.resources.by_type.pop(BackgroundFetch, None):
+            finish_fetching(fetching, write)
+
+    def begin_worker(self) -> None:
+        locks.share_host_locks(self._run)
+        for dialler in self._run.diallers.values():
+            dialler.watch()
+
+    def record_end(self, *, has_succeeded: bool) -> None:
+        if has_succeeded or not self._run.has_all_locks:  # A step may have failed because a host came back.
+            waits.record_waits(self._run)
+
+    def is_finishing(self, plan: str) -> bool:
+        """Only the marker of the forced start is left then."""
+        diagnosis = self._run.current_diagnosis
+        survivor = self._run.reached.get(diagnosis.survivor)
+        if not (survivor and survivor.api.is_healthy and survivor.forced_by and survivor.forced_by.plan == plan):
+            return False
+        return not (diagnosis.others or diagnosis.joiners or diagnosis.removals or diagnosis.missing)
+
+    def reword_writable(self, text: str) -> str:
+        return steps.reword_writable(self._run, text)
+
+    def describe_wait(self, began: float, now: float) -> list[str]:
+        return survey.describe_wait(self._run, began, now)
+
+    def describe_commands(self) -> Sequence[Item]:
+        return describe_commands(self._run.reached.values())
+
+    def describe_client_changes(self) -> Sequence[Item]:
+        return self._run.planned_client_changes()
+
+    def describe_unevaluated(self) -> str:
+        unreachable = [name for name in self._run.inventory.all_names if name not in self._run.all_reached]
+        if not unreachable:
+            return ""
+        return f"\nUnreachable, and so not evaluated: {outcome.short_names(unreachable, self._run)}."
+
+    def describe_dangers(self, final: Diagnosis) -> list[str]:
+        return outcome.describe_unfenced(self._run, final)

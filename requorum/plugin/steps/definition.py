@@ -1,0 +1,45 @@
+"""What the `step` decorator records about a test function."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from requorum.diagnosis.verdict.names import Verdict
+
+ATTRIBUTE = "__requorum_step__"
+"""The attribute of a test function that holds its `Step`."""
+DECLARATION = "__requorum_declaration__"
+"""The attribute of a test function that holds its `Declaration`."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """A complete step. The `step` decorator documents the fields."""
+
+    number: float
+    title: str
+    on: str
+    when: frozenset[Verdict]
+    parallel: bool
+    destructive: bool
+    blocks: bool
+    survivor_first: bool = False
+    stage: str = ""
+    read_only: bool = False
+    needs_login: bool = True
+
+
+@dataclass(frozen=True)
+class Declaration:
+    """The arguments of the `step` decorator as a site gave them. `site.placement` checks and completes them."""
+
+    number: float | None = None
+    title: str | None = None
+    before: str | None = None
+    after: str | None = None
+    on: str | None = None
+    when: Collection[Verdict] | None = None
+    parallel: bool = False
+    blocks: bool = True
+    survivor_first: bool = False
