@@ -386,7 +386,7 @@ def keep_script_subclasses() -> None:
         if not issubclass(cls, base.ScriptChange) and (hasattr(cls, "act") or hasattr(cls, "test")):
             bases = tuple(parent for parent in cls.__bases__ if parent is not base.Change)
             cls.__bases__ = (*bases, base.ScriptChange)
-        super(base.Change, cls).__init_subclass__()  # type: ignore[misc]
+        super(base.Change, cls).__init_subclass__()
 
     base.Change.__init_subclass__ = classmethod(adopt)
 

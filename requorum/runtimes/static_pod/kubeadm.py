@@ -130,7 +130,7 @@ class KubeadmPod(StaticPod):
         return facts.unit.runtime.manifest
 
 
-def _stop(facts: HostFacts, to: str) -> Change:
+def _stop(facts: HostFacts, to: str) -> ScriptChange:
     return StopPod(facts.name, facts.unit.runtime.unit, min(facts.conf.peer_ports, default=2380), to)
 
 

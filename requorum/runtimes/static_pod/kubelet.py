@@ -254,7 +254,7 @@ move_manifest {_HOME}"""
         return self._unforce.after(running) if facts.unit.forced else running
 
     @property
-    def _unforce(self) -> Change:
+    def _unforce(self) -> ScriptChange:
         return SetManifestForce(self.host, present=False)
 
 

@@ -48,7 +48,7 @@ class StaticPod(Runtime):
         return [*kill_if_hung(facts), ParkManifest(facts.name, facts.unit.runtime.unit)]
 
     def fence(self, facts: HostFacts) -> list[Change]:
-        return self.stop(facts)
+        return list(self.stop(facts))
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         return [StartPod(facts.name, facts.unit.runtime.unit, patience=StartPod.patience + loading)]
