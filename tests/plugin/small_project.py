@@ -120,7 +120,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.changes import ScriptChange, ChangeFailedError
+from requorum.changes import Change, ChangeFailedError
 from requorum.remote import ConnectionLostError
 from requorum.api import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
 
@@ -129,7 +129,7 @@ FAULTS = json.loads(os.environ.get("FAULTS", "{}"))
 
 
 @dataclass(frozen=True)
-class Touch(ScriptChange):
+class Touch(Change):
     number: int
     fault: str
 
@@ -137,11 +137,6 @@ class Touch(ScriptChange):
         if self.fault == "diff":
             return "--- /etc/a.conf\\n+++ /etc/a.conf\\n@@ -1 +1 @@\\n-old line\\n+new line"
         return f"touch /{self.number}" + " " * (20000 if self.fault == "full" else 0)
-
-    def test(self):
-        raise NotImplementedError
-
-    act = test
 
     def after(self, facts):
         return facts
