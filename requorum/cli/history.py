@@ -8,6 +8,7 @@ import sys
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from requorum import invocation
 from requorum.audit.stdout import show
@@ -15,6 +16,10 @@ from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, warn
 from requorum.cli.json_output import add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.salvage import advice_for, refuse
+
+if TYPE_CHECKING:
+    from requorum.inventory import Inventory
+    from requorum.procedures.restore.salvage.history import History
 
 SUMMARY = "find the revision before a deletion; changes nothing"
 USAGE = "%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]"
@@ -63,6 +68,17 @@ def _unused_name() -> Path:
     return Path(next(name for name in names if not os.path.lexists(name)))
 
 
+def _read_cluster(inventory: Inventory, reports: Path, snapshot: str) -> History:
+    from requorum.inventory.statefulset import StatefulSetInventory
+    from requorum.procedures.restore.salvage.history import read_history
+
+    if isinstance(inventory, StatefulSetInventory):
+        from requorum.statefulset import history
+
+        return history.read_history(inventory, snapshot, lambda text: warn("note", text))
+    return read_history(inventory, reports, snapshot)
+
+
 def run(args: argparse.Namespace) -> int:
     identities = identities_of(args)
     if args.paths and (args.inventory or args.restore or args.reports or args.ask_pass or args.ask_become_pass):
@@ -71,7 +87,7 @@ def run(args: argparse.Namespace) -> int:
         )
     if not args.paths and not args.inventory:
         args.parser.error("No inventory was given. Name it with `-i FILE`, or give the paths of etcd's files.")
-    inventory = load_cluster(args, "history", _UNCHANGED) if args.inventory else None
+    inventory = load_cluster(args, "history", _UNCHANGED, ("hosts", "statefulset")) if args.inventory else None
     if args.inventory and inventory is None:
         return USAGE_ERROR
 
@@ -79,7 +95,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.backups.snapshot_file import SnapshotError
     from requorum.plugin import signals
     from requorum.plugin.output.history import describe_history, history_fields
-    from requorum.procedures.restore.salvage.history import read_history, read_local_history
+    from requorum.procedures.restore.salvage.history import read_local_history
     from requorum.remote import RemoteError
     from requorum.salvage.advice import RECOVERY
     from requorum.salvage.choice import choose_history
@@ -93,7 +109,7 @@ def run(args: argparse.Namespace) -> int:
         with ProgressDisplay(sys.stderr).running():
             if inventory:
                 reports = (args.reports or Path("reports")).absolute()
-                history = read_history(inventory.with_identities(identities), reports, snapshot)
+                history = _read_cluster(inventory.with_identities(identities), reports, snapshot)
             else:
                 with open_inputs(args.paths, identities) as inputs:
                     choice = choose_history(inputs, "", None)

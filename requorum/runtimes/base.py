@@ -65,7 +65,7 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         """Tell a joiner about the cluster of `through`, if `initial-cluster` cannot do that."""
         return []
 
-    def keep_alive_during(self, facts: HostFacts, change: ScriptChange) -> ScriptChange:
+    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
         """Keep health checks from killing etcd during a change in which it answers no request."""
         return change
 

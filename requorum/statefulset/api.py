@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 
 from requorum.diagnosis.health import CERTIFICATE_DAYS
-from requorum.plugin import ABORT, ACTS, ALWAYS
+from requorum.plugin import ABORT, ACTS, ALWAYS, UNDELETE
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import action, note, note_each, postcondition, precondition, record_backup, skip, step
 from requorum.plugin.steps.waiting import wait_for, wait_until
@@ -17,16 +17,19 @@ from requorum.statefulset.fixture import PodHost, StatefulSet
 from requorum.statefulset.restoring import StoppedVolumes, compare_with_snapshot, read_restored
 from requorum.statefulset.rules.pod_files import check_certificates
 from requorum.statefulset.run import On
+from requorum.statefulset.undelete.procedure import Undelete
 
 __all__ = [
     "ABORT",
     "ACTS",
     "ALWAYS",
     "CHECKSUMS",
+    "UNDELETE",
     "On",
     "PodHost",
     "StatefulSet",
     "StoppedVolumes",
+    "Undelete",
     "action",
     "compare_with_snapshot",
     "inspect_newest_backup",

@@ -16,7 +16,7 @@ from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status,
 from requorum.inventory import Inventory
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.plugin.cluster import Console, ManagedCluster
-from requorum.plugin.options import usage_error
+from requorum.plugin.options import RUNBOOK, usage_error
 from requorum.plugin.output.layout import labelled, table
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import Step
@@ -34,6 +34,7 @@ from requorum.statefulset.procedure import Recovery, Rollback
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
 from requorum.statefulset.rules.quota import find_quota
 from requorum.statefulset.run import On, StatefulSetRun
+from requorum.statefulset.undelete.procedure import Undelete
 
 
 class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
@@ -101,6 +102,9 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
 
     @property
     def procedures(self) -> Descriptions:
+        if self.run.request.undelete:
+            undelete = Undelete(self.run)
+            return Descriptions([undelete], [undelete], undelete)
         procedure = Rollback(self.run) if self.run.mode == "abort" else Recovery(self.run)
         return Descriptions([procedure], [procedure], procedure)
 
@@ -153,7 +157,7 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
             last_wal_index=0,
             finished_recoveries=[],
             site_files=site_files,
-            snapshot=(work.rebuild.request or "a salvage") if work.rebuild else "",
+            snapshot=(work.rebuild.request or "a salvage") if work.rebuild else self.procedures.leading.snapshot_hash,
             decisions=list(run.inventory.decisions.flags),
         )
 
@@ -186,8 +190,11 @@ def _refuse_inapplicable(request: Request) -> None:
         raise usage_error(
             "--quota does not apply to a StatefulSet, so set `quota-backend-bytes` in its template instead."
         )
+    if request.undelete and not (RUNBOOK / "statefulset/test_5_undelete.py").is_file():
+        raise usage_error(
+            "An undelete needs runbook/statefulset/test_5_undelete.py, which is missing. Update your copy of the runbook."
+        )
     given = {
-        "--undelete": request.undelete,
         "--ask-pass": request.ask_pass,
         "--ask-become-pass": request.ask_become_pass,
         "--fence": decisions.fence,

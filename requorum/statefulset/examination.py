@@ -33,6 +33,7 @@ from requorum.statefulset.rules.traps import find_unknown_settings
 from requorum.statefulset.rules.work import RefusalError, Work
 from requorum.statefulset.run import StatefulSetRun
 from requorum.statefulset.trial import check_admission
+from requorum.statefulset.undelete.procedure import Undelete
 
 SETTLE_SECONDS = 40
 """How long pods get to start and to elect a leader. DNS may cache the absence of a new pod for 30 seconds."""
@@ -57,7 +58,8 @@ def examine_statefulset(run: StatefulSetRun) -> None:
     diagnosis = run.current_diagnosis
     if not diagnosis.problems:
         run.prepare_session()
-        run.diagnosis = diagnosis.refused(check_admission(run.session, run.survey, run.work, run.database_size))
+        source = diagnosis.survivor if run.request.undelete and diagnosis.acts else ""
+        run.diagnosis = diagnosis.refused(check_admission(run.session, run.survey, run.work, run.database_size, source))
     run.surveyed_at = time.monotonic()
 
 
@@ -97,6 +99,8 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
 
     inspector = run.inspector
     inspector.use(survey)
+    if run.request.undelete:
+        return _diagnose_undelete(run)
     diagnosis = diagnose_statefulset(survey, run.inventory.decisions, inspector, run.name, run.mode)
     run.volumes = dict(inspector.read)
     run.version = inspector.version
@@ -116,6 +120,15 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     return diagnosis.refused(_check_local_room(run, work))
 
 
+def _diagnose_undelete(run: StatefulSetRun) -> Diagnosis:
+    undelete = Undelete(run)
+    run.diagnosis = undelete.judge(
+        lambda: diagnose_statefulset(run.survey, run.inventory.decisions, run.inspector, run.name, run.mode)
+    )
+    diagnosis = undelete.diagnose(run.diagnosis)
+    return diagnosis.refused(_check_local_room(run, Work())) if diagnosis.acts else diagnosis
+
+
 def _add_misplaced_loss(diagnosis: Diagnosis, misplaced: dict[str, str]) -> Diagnosis:
     if not misplaced:
         return diagnosis
@@ -124,7 +137,7 @@ def _add_misplaced_loss(diagnosis: Diagnosis, misplaced: dict[str, str]) -> Diag
 
 
 def _check_local_room(run: StatefulSetRun, work: Work) -> list[Problem]:
-    needed = run.database_size if work.repairs else 0
+    needed = run.database_size if work.repairs or run.request.undelete else 0
     if work.forecast:
         needed = work.forecast.size + sum(path.stat().st_size for path in run.scratch.glob("*/member/*/*"))
     place = Place(

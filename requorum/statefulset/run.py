@@ -18,6 +18,7 @@ from requorum.engine.roles import CONTROL_NODE
 from requorum.etcd.snapshot import Snapshot
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.remote import temp_directory
+from requorum.request import UndeleteRequest
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.lock import LockState
 from requorum.statefulset.access.permissions import Permission
@@ -28,6 +29,7 @@ from requorum.statefulset.facts.marker import Rebuild
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.work import Work
+from requorum.statefulset.undelete.facts import PodKeys
 
 
 class On(str, Enum):
@@ -99,6 +101,12 @@ class StatefulSetRun(BaseRun):
         self.scratch = self._cleanup.enter_context(temp_directory())
         inspector = VolumeInspector(self.session, self.request, self.inventory.cluster, self.scratch)
         return self._cleanup.enter_context(closing(inspector))
+
+    @cached_property
+    def old_keys(self) -> PodKeys:
+        request = self.request.undelete or UndeleteRequest()
+        keys = PodKeys(request, self.inventory, self.session, self.inspector, self.folder.parent)
+        return self._cleanup.enter_context(closing(keys))
 
     def close(self) -> None:
         self.session.close()
@@ -182,6 +190,8 @@ class StatefulSetRun(BaseRun):
             is_healthy = self.current_diagnosis.verdict is Verdict.HEALTHY
             return roles | {On.READINESS_ONCE: is_healthy and self.mode == "preconditions"}
         roles[On.ACTS_ONCE] = True
+        if self.request.undelete:
+            return roles | {On.SERVING_SOURCE: [self.current_diagnosis.survivor]}
         if self.mode == "abort" and self.has_moved_files:
             return roles | {On.ROLLBACK_ONCE: True, On.ROLLED_BACK: self.rebuild.fetched}
 

@@ -16,12 +16,19 @@ from requorum.statefulset.rules.work import Work
 from requorum.threads import read_each
 
 
-def check_admission(session: Session, survey: Survey, work: Work, database_size: int) -> list[Problem]:
-    """Return the first refusal, since one policy usually refuses the pods of all members. Raises RemoteError."""
+def check_admission(
+    session: Session, survey: Survey, work: Work, database_size: int, source: str = ""
+) -> list[Problem]:
+    """Return the first refusal, since one policy usually refuses the pods of all members. Raises RemoteError.
+
+    `source` is a member of which a snapshot is saved, whatever the work is.
+    """
     restarted = {*work.start, *work.replaced}
     # A client saves the snapshot of a repair. It also shows whether a rebuild's pods get their storage, because it
     # fits into a quota that has no room for them yet.
     sources = work.kept[:1] if work.repairs or session.work_space else ()
+    if source:
+        sources = (source,)
     space = session.work_space or database_size
 
     def check(name: str) -> Problem | None:

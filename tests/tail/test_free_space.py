@@ -11,6 +11,7 @@ from requorum.etcd.storage.usage import estimate_usage
 from requorum.facts.state.key_pages import encode_bounds
 from requorum.procedures.quota.changes import Compact, Defragment
 from requorum.procedures.quota.facts import SIZES_COMMAND, parse_sizes
+from tests.tail.members import FakeRemote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, until
 from tests.tail.test_hash_of_keys import put
 
@@ -40,8 +41,8 @@ def test_the_database_shrinks_to_the_estimate(etcds: list[Etcd], tmp_path: Path,
                 (b"\x000", 1),
             ]
             for _ in range(2):  # A resumed run repeats both.
-                bash(first, Compact("first", 60).script())
-                bash(second, Defragment("second", 60).script())
+                Compact("first", 60).do(FakeRemote(first))
+                Defragment("second", 60).do(FakeRemote(second))
                 size = int(second.client(30).call("maintenance/status")["dbSize"])
                 assert size == pytest.approx(usage.size, rel=0.08), etcd.version
 

@@ -12,8 +12,9 @@ import pytest
 
 from requorum.backups.key_store import SnapshotStore
 from requorum.changes.base import ChangeFailedError
+from requorum.client.base import Pair
+from requorum.client.host import HostClient
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.facts.state.transactions import Pair, find_ended_leases, read_range
 from requorum.procedures.undelete.changes import EXISTS, LEASE_ENDED, TOO_LARGE, WRITTEN, CreateKeys
 from requorum.remote import Remote, RemoteError
 from tests.tail.members import FakeRemote
@@ -27,7 +28,7 @@ def remote_of(member: Member, cap: int = 1 << 26) -> Remote:
 
 
 def write(remote: Remote, pairs: list[Pair]) -> dict[bytes, str]:
-    change = CreateKeys("etcd-0", "a test", pairs, {})
+    change = CreateKeys("etcd-0", "a test", pairs, {}, HostClient)
     change.do(remote)
     return change.outcomes
 
@@ -47,9 +48,9 @@ def test_any_bytes_survive(members: list[Member]) -> None:
         assert set(write(remote_of(member), ODD).values()) == {WRITTEN}
         for one in ODD:
             assert member.client().call("kv/range", key=b64(one.key))["kvs"][0].get("value", "") == b64(one.value)
-            assert read_range(remote_of(member), one.key, prefix_end(one.key)) == [one]
+            assert HostClient(remote_of(member)).read_range(one.key, prefix_end(one.key)) == [one]
         member.client().call("kv/put", key=b64(b"--help"), value=b64(b"again"))
-        assert [one.version for one in read_range(remote_of(member), b"\0", b"a")] == [1, 2]
+        assert [one.version for one in HostClient(remote_of(member)).read_range(b"\0", b"a")] == [1, 2]
 
 
 def test_a_new_key_or_an_ended_lease_does_not_drop_or_reorder_the_others(members: list[Member]) -> None:
@@ -59,11 +60,11 @@ def test_a_new_key_or_an_ended_lease_does_not_drop_or_reorder_the_others(members
             client.call("lease/grant", ID=lease, TTL=600)
         client.call("kv/put", key=b64(b"b/07"), value=b64(b"newer"))
         pairs = [Pair(b"b/%02d" % n, b"old", {3: 26, 4: -27, 30: 99}.get(n, 0)) for n in range(50)]
-        assert find_ended_leases(remote, [0, 26, -27, 99]) == {99}
+        assert HostClient(remote).find_ended_leases([0, 26, -27, 99]) == {99}
         skipped = {key: why for key, why in write(remote, pairs).items() if why != WRITTEN}
         assert skipped == {b"b/07": EXISTS, b"b/30": LEASE_ENDED}
         expected = [*pairs[:7], Pair(b"b/07", b"newer"), *pairs[8:30], *pairs[31:]]
-        assert read_range(remote_of(member, cap=3000), b"b/", b"b0") == expected
+        assert HostClient(remote_of(member, cap=3000)).read_range(b"b/", b"b0") == expected
         stored = client.call("kv/range", key=b64(b"b/"), range_end=b64(b"b0"))["kvs"]
         revisions = [int(one["mod_revision"]) for one in stored if one["value"] == b64(b"old")]
         assert revisions == sorted(revisions)
@@ -80,12 +81,12 @@ def test_a_snapshot_keeps_the_history_that_etcd_compacts(members: list[Member], 
         client, remote = member.client(), remote_of(member)
         revision = int(client.call("kv/put", key=b64(b"d"), value=b64(b"old"))["header"]["revision"])
         client.call("kv/deleterange", key=b64(b"d"))
-        assert read_range(remote, b"d", b"e", revision) == [Pair(b"d", b"old")]
+        assert HostClient(remote).read_range(b"d", b"e", revision) == [Pair(b"d", b"old")]
         remote.run(f"ETCDCTL_API=3 etcdctl --endpoints $etcd_client_urls snapshot save {tmp_path}/db", seconds=60)
         client.call("kv/compaction", revision=revision + 1)
         for asked, error in ((revision, "compacted"), (revision + 9, "future revision")):
             with pytest.raises(RemoteError, match=error):
-                read_range(remote, b"d", b"e", asked)
+                HostClient(remote).read_range(b"d", b"e", asked)
         for up_to, values in ((revision, [b"old"]), (revision + 1, [])):
             store = SnapshotStore((tmp_path / "db").read_bytes(), up_to)
             assert [one.value for one in store.between(b"d", b"e")] == values

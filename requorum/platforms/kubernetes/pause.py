@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from functools import partial
 
 from requorum.changes import Change
+from requorum.client.host import HostClient
 from requorum.engine.run import Run
 from requorum.etcd.storage.key_order import prefix_end
-from requorum.facts.state.transactions import read_range
 from requorum.platforms.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
 from requorum.platforms.kubernetes.facts import (
     API,
@@ -117,7 +117,7 @@ def _describe_others(run: Run, member: str, states: dict[str, ControlPlaneHost])
         reason = f"The kubelet also runs the pod in {', '.join(copies)}."
         return _RISK.format(reason=reason, remedy="move that file out of the kubelet's directory")
     prefix = f"{next(iter(states.values())).config.prefix}/masterleases/".encode()
-    servers = len(read_range(run.remotes[member], prefix, prefix_end(prefix), values=False))
+    servers = len(HostClient(run.remotes[member]).read_range(prefix, prefix_end(prefix), values=False))
     if servers > len(states):
         reason = (
             f"The cluster has {servers} API servers, but the controller manager was found beside only {len(states)}."

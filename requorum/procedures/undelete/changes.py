@@ -5,14 +5,13 @@ Invariant: etcd itself checks that a key is missing, in the transaction that wri
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 
 from requorum import progress
-from requorum.changes.base import Change, ChangeFailedError
-from requorum.facts.state.transactions import Pair, create, find_ended_leases, find_existing
-from requorum.remote import Remote
+from requorum.changes.base import Access, Change, ChangeFailedError
+from requorum.client.base import EtcdClient, Pair
 
 WRITTEN, EXISTS, LEASE_ENDED = "written", "keys that exist now", "keys whose lease has ended"
 TOO_LARGE = "keys that exceed the request limit"
@@ -26,13 +25,14 @@ _TRIP_BATCHES, _TRIP_BYTES = 128, 8 << 20
 
 
 @dataclass(frozen=True)
-class CreateKeys(Change[Remote]):
+class CreateKeys(Change[Access]):
     """Write those of the keys that do not exist, in order."""
 
     subject: str
     pairs: Sequence[Pair] = field(repr=False, compare=False)
     outcomes: dict[bytes, str] = field(repr=False, compare=False)
     """Receives what has become of each key, even if the change fails later."""
+    connect: Callable[[Access], EtcdClient] = field(repr=False, compare=False)
 
     def describe(self) -> str:
         return f"etcdctl txn: create the missing keys of {self.subject}"
@@ -41,14 +41,15 @@ class CreateKeys(Change[Remote]):
     def longest_seconds(self) -> float:
         return 0
 
-    def do(self, remote: Remote) -> bool:
+    def do(self, shell: Access) -> bool:
+        client = self.connect(shell)
         pending = self.pairs
         operations, size, window = _OPERATIONS, _REQUEST_BYTES, _TRIP_BATCHES
         with progress.task("Write the keys", self.host, total=len(pending), unit="keys") as task:
             while pending := [one for one in pending if one.key not in self.outcomes]:
                 task.update(len(self.pairs) - len(pending))
                 batches = list(islice(_batches(pending, operations, size), window))
-                count, error = create(remote, batches)
+                count, error = client.create(batches)
                 self._record((one.key for batch in batches[:count] for one in batch), WRITTEN)
                 window = min(_TRIP_BATCHES, 2 * count + 1)  # What follows a rejected batch was sent in vain.
                 if count == len(batches):
@@ -62,9 +63,9 @@ class CreateKeys(Change[Remote]):
                         size = sum(one.size for one in batch) // 2
                     continue
                 if not error:
-                    self._record(keys if len(keys) == 1 else find_existing(remote, keys), EXISTS)
+                    self._record(keys if len(keys) == 1 else client.find_existing(keys), EXISTS)
                 elif "lease not found" in error:
-                    ended = find_ended_leases(remote, {one.lease for one in pending}) if keys[1:] else {batch[0].lease}
+                    ended = client.find_ended_leases({one.lease for one in pending}) if keys[1:] else {batch[0].lease}
                     self._record((one.key for one in pending if one.lease in ended), LEASE_ENDED)
                 elif "too many operations" not in error or len(batch) == 1:
                     raise ChangeFailedError(error)

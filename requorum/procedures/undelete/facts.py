@@ -3,46 +3,37 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, suppress
-from itertools import pairwise
-from shlex import quote
-from typing import TYPE_CHECKING
 
 from requorum.backups.snapshot_file import SnapshotError, open_store
-from requorum.diagnosis.preflight.capacity import database_bytes
-from requorum.engine.comparisons.hashes import page_bounds
-from requorum.engine.run import Run
-from requorum.etcd.snapshot import Replayed, Snapshot
+from requorum.client.base import Pair
+from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_order import prefix_end
 from requorum.etcd.storage.kubernetes_namespaces import is_needed
 from requorum.etcd.storage.kubernetes_order import ROOTS
-from requorum.facts.host import HostFacts
-from requorum.facts.state.key_pages import page_bytes
-from requorum.facts.state.transactions import Pair, read_range
+from requorum.inventory import Inventory
 from requorum.problems import Problem
 from requorum.procedures.restore.snapshots.source import SnapshotSource
-from requorum.remote import RemoteError, harmless
+from requorum.remote import Remote, RemoteError
 from requorum.request import UndeleteRequest
-from requorum.salvage.advice import UndeleteAdvice
 
-if TYPE_CHECKING:
-    from requorum.procedures.restore.salvage.replayer import Replayer
-
-_ONE_PAGE = 16 << 20
 Keys = dict[bytes, Pair]
 
 
-class OldKeys:
+class OldKeys(ABC):
     """Keeps the old keys for one run, which diagnoses the cluster several times."""
 
-    def __init__(self, run: Run, request: UndeleteRequest) -> None:
-        self._run, self._request, self._cleanup = run, request, ExitStack()
+    def __init__(self, request: UndeleteRequest, inventory: Inventory, remotes: Mapping[str, Remote]) -> None:
+        self._request = request
+        self._inventory = inventory
+        self._remotes = remotes
+        self._cleanup = ExitStack()
         self._prefixes = tuple(map(os.fsencode, request.prefixes))
         self._ranges = dict.fromkeys((*self._prefixes, *(ROOTS if request.namespaces else ())))
         self._backup = self._open(request.backup) if request.backup else None
-        self._bounds: list[bytes] | None = None
-        self._replayer: Replayer | None = None
+        self._needs_replay = False
         self._keys: Keys | None = None
         self.may_have_objects = any(a.startswith(b) or b.startswith(a) for a in self._ranges for b in ROOTS)
         """The request covers keys of Kubernetes, if there are any."""
@@ -54,46 +45,52 @@ class OldKeys:
     def close(self) -> None:
         self._cleanup.close()
 
-    def read(self, facts: HostFacts) -> Keys | None:
-        """Return the old keys, or None until `replay` has run. Raises SnapshotError and RemoteError."""
-        if self._keys is None and self._replayer is None:
-            self._keys = self._from_backup(self._backup) if self._backup else self._from_history(facts)
+    def read(self, member: str) -> Keys | None:
+        """Return the old keys, or None while a replay is pending. Raises SnapshotError and RemoteError."""
+        if self._keys is None and not self._needs_replay:
+            self._keys = self._from_backup(self._backup) if self._backup else self._from_history(member)
         if self._keys is None:
+            self._needs_replay = True
             self._keys = self._from_replay()
         return self._keys
 
-    def replay(self) -> bool:
-        """Replay the WAL in a sandbox if that is needed, and return whether it was."""
-        return self._keys is None and self._replayer is not None and self._replayer.carry_out()
-
-    def read_live(self, facts: HostFacts, revision: int = 0, *, values: bool) -> Keys:
+    def read_live(self, member: str, revision: int = 0, *, values: bool) -> Keys:
         """Return the keys that a member serves at a revision, or now. Raises RemoteError."""
-        remote = self._run.remotes[facts.name]
-        if self._bounds is None:
-            size = database_bytes(facts)
-            joined = max(1, _ONE_PAGE // page_bytes(size))  # Each page costs a round trip and a start of etcdctl.
-            self._bounds = page_bounds(remote, facts)[joined - 1 :: joined] if size > _ONE_PAGE else []
-        return self._wanted(
-            one
-            for prefix in self._ranges
-            for page in pairwise([prefix, *(b for b in self._bounds if b.startswith(prefix)), prefix_end(prefix)])
-            for one in read_range(remote, *page, revision, values=values)
-        )
+        keys: Keys = {}
+        for prefix in self._ranges:
+            keys |= self._wanted(self._read_prefix(member, prefix, revision, values=values))
+        return keys
+
+    @abstractmethod
+    def resume_file(self, member: str) -> str:
+        """Return the file that names the backup of an unfinished undelete, which has the history that etcd may drop."""
+
+    @abstractmethod
+    def _read_prefix(self, member: str, prefix: bytes, revision: int, *, values: bool) -> Iterable[Pair]:
+        """Return the keys with a prefix that a member serves."""
+
+    @abstractmethod
+    def _list_remembered(self, member: str) -> Iterable[str]:
+        """Return the snapshots that a `resume_file` names, in the form of `--from-backup`."""
+
+    @abstractmethod
+    def _from_replay(self) -> Keys | None:
+        """Return the keys that a replay of the WAL leads to, or None if that replay comes later."""
 
     def _wanted(self, pairs: Iterable[Pair]) -> Keys:
         names = self._request.namespaces
         return {one.key: one for one in pairs if one.key.startswith(self._prefixes) or is_needed(one.key, names)}
 
     def _open(self, location: str) -> SnapshotSource:
-        inventory = self._run.inventory
-        source = SnapshotSource(location, inventory.cluster, self._run.remotes, identities=inventory.backup.identities)
+        inventory = self._inventory
+        source = SnapshotSource(location, inventory.cluster, self._remotes, identities=inventory.backup.identities)
         self._cleanup.callback(source.close)
         return source
 
-    def _from_history(self, facts: HostFacts) -> Keys | None:
-        run, revision = self._run, self._request.revision
+    def _from_history(self, member: str) -> Keys | None:
+        revision = self._request.revision
         try:
-            return self.read_live(facts, revision, values=True)
+            return self.read_live(member, revision, values=True)
         except RemoteError as error:
             if "future revision" in error.found:
                 summary = f"The cluster has not reached revision {revision}."
@@ -101,11 +98,9 @@ class OldKeys:
                 raise SnapshotError(Problem("revision-unreachable", "", summary, remedy)) from None
             if "compacted" not in error.found:
                 raise
-        script = harmless(f"cat {quote(self.resume_file(facts))} 2> /dev/null")
-        for host in run.reached:
-            path = run.remotes[host].run(script).stdout.strip()
+        for location in self._list_remembered(member):
             with suppress(SnapshotError):  # A replay may still work.
-                if path and (saved := self._open(f"{host}:{path}").result()[0]) and (keys := self._from_file(saved)):
+                if (saved := self._open(location).result()[0]) and (keys := self._from_file(saved)):
                     return keys
         return None
 
@@ -123,21 +118,3 @@ class OldKeys:
             self.source = snapshot.label
             found = (one for prefix in self._ranges for one in store.between(prefix, prefix_end(prefix)))
             return self._wanted(Pair(one.key, one.value, one.lease) for one in found)
-
-    def _from_replay(self) -> Keys | None:
-        # The other sources must not pay for this import.
-        from requorum.procedures.restore.salvage.replayer import Replayer
-
-        request = self._request
-        if self._replayer is None:
-            self._replayer = Replayer(self._run, UndeleteAdvice(request))
-            self._cleanup.callback(self._replayer.close)
-        snapshot = self._replayer.choose(Replayed(str(request.revision), request.backup), self.given)
-        self.source = snapshot.label
-        return None if self._replayer.is_predicted else self._from_file(snapshot)
-
-    def resume_file(self, facts: HostFacts) -> str:
-        """Return the file that names the backup of an unfinished undelete, which has the history that etcd may drop."""
-        return str(
-            self._run.inventory.backup.directory / f"undelete-{facts.cluster_id or 0:x}-{self._request.revision}"
-        )

@@ -1,109 +1,40 @@
-"""The undelete: write the keys that existed earlier and are missing now into the running cluster.
-
-It leaves no marker. What remains to be done follows from the keys, so an unfinished one blocks no other procedure.
-"""
+"""The undelete on hosts."""
 
 from __future__ import annotations
 
-import os
-import time
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
-from requorum import invocation, progress
-from requorum.audit.journal.records import Noted, RepairFound
-from requorum.audit.report.terms import REPAIR
-from requorum.audit.text import size
-from requorum.backups.snapshot_file import SnapshotError
+from requorum import invocation
 from requorum.changes.base import Change
 from requorum.changes.executor import Executor
 from requorum.changes.files import RemoveFile, WriteFile
+from requorum.client.base import EtcdClient
+from requorum.client.host import HostClient
 from requorum.decisions import Decisions
 from requorum.diagnosis.preflight.capacity import CORRUPT, database_bytes, has_alarm, is_out_of_space
 from requorum.diagnosis.preflight.hosts import check_can_back_up
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.backups.fetch import check_fetch_space
-from requorum.etcd.storage.usage import estimate_usage
+from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import RepairWork
-from requorum.facts.state.transactions import Pair, find_ended_leases
 from requorum.platforms.kubernetes.pause import Pause, plan_pause
 from requorum.problems import Problem
-from requorum.procedures.base import Item, Procedure
+from requorum.procedures.base import Procedure
 from requorum.procedures.quota import rules as space
-from requorum.procedures.undelete.changes import (
-    DELETED,
-    ENDING,
-    LEASE_ENDED,
-    OTHER_SECRET,
-    RETIRED,
-    TOO_LARGE,
-    WRITTEN,
-    CreateKeys,
-)
-from requorum.request import UndeleteRequest, quote_key
+from requorum.procedures.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
 
 if TYPE_CHECKING:
-    from requorum.procedures.undelete.facts import Keys, OldKeys
-
-KEY_LIST = "undelete-keys.txt"
-_WRITE_STEP, _MISSING = "test_undelete_keys", "missing"
-_SHOWN = 3
-_WATCH_SECONDS, _COLLECTOR_SECONDS, _ELECTION_SECONDS = 2, 10, 20
-"""How long clients get to delete a key again: any client, a garbage collector, and further for one that has to be elected."""
-_LABELS = {
-    WRITTEN: "Keys brought back",
-    _MISSING: "Missing keys",
-    **{why: why[0].upper() + why[1:] for why in (DELETED, RETIRED, OTHER_SECRET)},
-}
-_WARNINGS = {
-    OTHER_SECRET: (
-        "THESE SECRETS MAY NOT HAVE THEIR OLD VALUES: {keys}. They exist with another UID or, if encrypted, another "
-        "content, and were left alone. A new password may not open the old data. To get an old Secret back, stop "
-        "whatever creates it, save and delete the present one, and repeat the command."
-    ),
-    ENDING: "Kubernetes is still deleting these objects: {keys}. Repeat the command once they are gone.",
-}
-_NAME = "undelete"
-"""The name of the repair."""
+    from requorum.procedures.undelete.host_keys import HostKeys
 
 
-@dataclass
-class UndeletePlan:
-    """What the diagnosis has found. The workers receive it."""
-
-    source: str = ""
-    backup_hash: str = ""
-    resume_file: str = ""
-    awaits_replay: bool = False
-    missing: list[Pair] = field(default_factory=list, repr=False)
-    outcomes: dict[bytes, str] = field(default_factory=dict, repr=False)
-    warnings: list[str] = field(default_factory=list)
-    pause: Pause = field(default_factory=Pause)
-
-
-class Undelete(Procedure):
-    """The only procedure of a run that is given `--undelete` or `--undelete-namespace`."""
-
-    terms = REPAIR
-    survivor = ""
-
+class Undelete(BaseUndelete[Run], Procedure):
     @property
-    def _request(self) -> UndeleteRequest:
-        return self.run.request.undelete or UndeleteRequest()
+    def _old_keys(self) -> HostKeys:
+        from requorum.procedures.undelete.host_keys import HostKeys  # an ordinary run must not pay for this import
 
-    @property
-    def _work(self) -> UndeletePlan:
-        return self.run.current_diagnosis.plan(UndeletePlan)
-
-    @property
-    def _old_keys(self) -> OldKeys:
-        from requorum.procedures.undelete.facts import OldKeys  # an ordinary run must not pay for this import
-
-        return self.run.resource(OldKeys, lambda run: OldKeys(run, self._request))
+        return self.run.resource(HostKeys, lambda run: HostKeys(run, self._request))
 
     def applies(self) -> bool:
         return self.run.request.undelete is not None
@@ -116,117 +47,50 @@ class Undelete(Procedure):
         """Find the member that takes the writes. Whatever else the cluster needs is left to another run."""
         found = ordinary()
         if reason := self._why_not_writable(found):
-            recover = invocation.command("recovery", restore="")
-            remedy = f"Recover the cluster, and then repeat this command:\n  {recover}"
-            problem = Problem("undelete-not-writable", "", f"No keys can be brought back now. {reason}", remedy)
-            refusal = Diagnosis(Verdict.UNPROVEN, found.proof, settling=found.settling, down=found.down)
-            denials = [one for one in found.problems if "auth" in one.code.split("-")]  # The cluster may be healthy.
-            return refusal.refused(denials or [problem])
-        members = tuple(name for name in found.members if self.run.reached[name].api.is_healthy)
-        # The first member takes the writes. If the leader did, an election would void an approved plan.
-        return Diagnosis(
-            Verdict.UNDELETE, found.proof[:1], survivor=members[0], members=members, plans=(UndeletePlan(),)
-        )
-
-    def diagnose(self, found: Diagnosis) -> Diagnosis:
-        """Fill the plan with the missing keys."""
-        if found.verdict is not Verdict.UNDELETE:
-            return found
-        work, facts, members = self._work, self.run.reached[found.survivor], found.members
-        try:
-            old = self._old_keys.read(facts)
-        except SnapshotError as error:
-            return found.refused([error.problem])
-        work.source, work.awaits_replay = self._old_keys.source, old is None
-        work.resume_file = self._old_keys.resume_file(facts)
-        if given := self._old_keys.given:
-            work.backup_hash = given.sha256
-            if given.member_ids and given.member_ids.isdisjoint(one.id for one in facts.members):
-                work.warnings.append("The backup has none of the present members. It may be of another cluster.")
-        if old is not None:
-            found = found.refused(self._select(facts, old) or self._check_quota(members))
-            self._save_list()
-        self._order_writes(facts)
-        has_work = work.awaits_replay or work.missing or work.pause.is_pending
-        return replace(found, repairs=(RepairWork(_NAME, (facts.name,)),)) if has_work else found
+            denials = [problem for problem in found.problems if "auth" in problem.code.split("-")]
+            return self._refuse(found, reason, denials)
+        return self._accept(found, tuple(name for name in found.members if self.run.reached[name].api.is_healthy))
 
     def _why_not_writable(self, found: Diagnosis) -> str:
         serving = {name: facts for name, facts in self.run.reached.items() if facts.api.is_healthy}
         if not serving:
-            return "No member responds with a quorum."
+            return NO_QUORUM
         if self.run.own_markers:
             return f"Recovery {self.run.recovery} is unfinished."
         if any(is_out_of_space(facts) or has_alarm(facts, CORRUPT) for facts in serving.values()):
-            return "etcd refuses writes, because of an alarm or a full quota."
+            return REFUSES_WRITES
         is_split = serving.keys() & {*found.others, *found.other_cluster}
         if is_split or serving.keys().isdisjoint(found.members) or found.verdict in (Verdict.UNPROVEN, Verdict.LOST):
-            return "It is not established that all serving members have the cluster's data."
+            return DATA_IN_DOUBT
         return ""
-
-    def _select(self, facts: HostFacts, old: Keys) -> list[Problem]:
-        """Decide on each old key, and return the reasons to refuse."""
-        from requorum.etcd.storage.kubernetes_namespaces import select_namespace
-        from requorum.procedures.undelete.rules import judge_existing
-
-        request, work = self._request, self._work
-        now = self._old_keys.read_live(facts, values=self._old_keys.may_have_objects)
-        prefixes = tuple(map(os.fsencode, request.prefixes))
-        keys: list[bytes] = []
-        problems: list[Problem] = []
-        for name in request.namespaces:
-            before, present = ({key: one.value for key, one in side.items()} for side in (old, now))
-            chosen = select_namespace(name, before, present, prefixes)
-            keys += chosen.keys
-            work.outcomes.update(chosen.left_out)
-            work.warnings += (f"{one.summary} {one.remedy}" for one in chosen.warnings)
-            problems += chosen.refusals or ([] if chosen.keys else [self._no_match(f"no namespace {name}")])
-        in_namespaces = {*keys, *work.outcomes}
-        prefixed: set[bytes] = set()
-        for prefix in prefixes:
-            prefixed.update(matches := [key for key in old if key.startswith(prefix)])
-            problems += [] if matches else [self._no_match(f"no key with the prefix {quote_key(prefix)}")]
-        keys = list(dict.fromkeys((*sorted(prefixed - in_namespaces), *keys)))
-        ended = find_ended_leases(self.run.remotes[facts.name], {old[key].lease for key in keys if key not in now})
-        for key in keys:
-            if key in now or old[key].lease in ended:
-                work.outcomes[key] = judge_existing(old[key], now[key]) if key in now else LEASE_ENDED
-            else:
-                work.missing.append(old[key])
-        return problems
-
-    def _order_writes(self, facts: HostFacts) -> None:
-        """Decide whether to stop Kubernetes' controller manager, on which the order of the keys depends."""
-        from requorum.etcd.storage.kubernetes_order import ROOTS, is_plain_data, order_keys
-
-        work = self._work
-        values = {one.key: one.value for one in work.missing}
-        is_needed = any(key.startswith(ROOTS) and not is_plain_data(key, value) for key, value in values.items())
-        is_needed |= work.awaits_replay and self._old_keys.may_have_objects
-        work.pause = plan_pause(self.run, facts.name, is_needed=is_needed)
-        places = {key: n for n, key in enumerate(order_keys(values, is_collector_stopped=work.pause.is_complete))}
-        work.missing.sort(key=lambda one: places[one.key])
-
-    def _no_match(self, what: str) -> Problem:
-        remedy = "Check the name, and choose a revision or a backup from before the deletion. `requorum history` lists deletions."
-        return Problem("undelete-no-match", "", f"There is {what} in {self._request.origin}.", remedy)
-
-    def _check_quota(self, members: tuple[str, ...]) -> Iterator[Problem]:
-        """Yield a member that could raise NOSPACE. Like etcd, this counts the whole file, with its free pages."""
-        missing = self._work.missing
-        needed = estimate_usage((one.key, one.size) for one in missing).size * 5 // 4
-        for facts in (self.run.reached[name] for name in members if missing):
-            used, quota = database_bytes(facts), space.effective_quota(facts)
-            if used + needed >= quota:
-                summary = f"The keys need about {size(needed)}. The database has {size(used)}, and the quota is {size(quota)}."
-                larger = Decisions(quota=1 << (2 * (used + needed)).bit_length())
-                command = invocation.command("recovery", restore="", adding=larger)
-                remedy = f"Choose fewer keys, defragment the members, or raise the quota first:\n  {command}"
-                yield Problem("undelete-no-space", facts.name, summary, remedy)
-                return
 
     def try_out(self) -> bool:
         """Let etcd replay the WAL in a sandbox, if nothing else has the old keys."""
         return self._old_keys.replay()
+
+    def _client(self, member: str) -> EtcdClient:
+        return HostClient(self.run.remotes[member])
+
+    def _list_member_ids(self, member: str) -> set[int]:
+        return {listed.id for listed in self.run.reached[member].members}
+
+    def _measure(self, member: str) -> Space:
+        facts = self.run.reached[member]
+        return Space(database_bytes(facts), space.effective_quota(facts))
+
+    def _advise_on_quota(self, quota: int) -> str:
+        command = invocation.command("recovery", restore="", adding=Decisions(quota=quota))
+        return f"Choose fewer keys, defragment the members, or raise the quota first:\n  {command}"
+
+    def _plan_pause(self, member: str, *, is_needed: bool) -> Pause:
+        return plan_pause(self.run, member, is_needed=is_needed)
+
+    def _wait_for_collector(self) -> list[Problem] | None:
+        pause = self._work.pause
+        return pause.wait_for_leader(self.run) if pause.hosts else []
+
+    def _describe_backup(self) -> str:
+        return f"A snapshot will first be saved in {self.run.inventory.backup.directory}."
 
     # For the steps
 
@@ -246,9 +110,8 @@ class Undelete(Procedure):
 
     def create_keys(self, host: str) -> list[Change]:
         """Write the missing keys, while the controller manager is stopped if it could delete them again."""
-        request, work = self._request, self._work
-        write = CreateKeys(host, f"{request.subject} from {request.origin}", work.missing, work.outcomes)
-        return [*work.pause.stop(), write, *work.pause.start(self.run)]
+        pause = self._work.pause
+        return [*pause.stop(), self._write(host, HostClient), *pause.start(self.run)]
 
     def end_pause(self, executor: Executor) -> list[str]:
         """Let the controller manager start again after `create_keys` has failed. Return where it may still be stopped."""
@@ -262,134 +125,3 @@ class Undelete(Procedure):
     def forget_backup(self, host: str) -> list[Change]:
         """Undo `remember_backup`. The backup stays."""
         return [] if self._request.backup else [RemoveFile(host, self._work.resume_file)]
-
-    def record_outcomes(self) -> list[str]:
-        """List every key in the run's directory, and return a summary."""
-        self._save_list()
-        return list(_summarize(self._outcomes))
-
-    def check_written(self) -> list[Problem]:
-        """Give clients time to react, and return the keys that they have deleted again or that etcd has rejected."""
-        problems = self._watch() if self.run.changes else []
-        if deleted := [key for key, why in self._outcomes.items() if why == DELETED]:
-            summary = (
-                f"A client deleted {len(deleted):,} of the keys again after they were written: {_names(deleted, 20)}."
-            )
-            remedy = (
-                "Stop the client that deletes them, and repeat the command. Kubernetes deletes an object whose owner is "
-                "missing, or whose deletion had begun in the old data. Then add the owner's key with `--undelete`, or "
-                "choose an earlier revision."
-            )
-            remedy = "\n".join(filter(None, (remedy, self._work.pause.risk, *self._describe_list())))
-            problems.append(Problem("undelete-deleted-again", "", summary, remedy))
-        rejected = {key: why for key, why in self._outcomes.items() if why == TOO_LARGE}
-        remedy = (
-            "The other keys are back. Raise etcd's max-request-bytes, and repeat the command. "
-            "etcdctl sends at most 2 MiB, so a larger value must be written by its application."
-        )
-        return problems + [Problem("undelete-too-large", "", summary, remedy) for summary in _summarize(rejected)]
-
-    def _watch(self) -> list[Problem]:
-        """Update the outcomes once the clients have had their time. Return a problem if no controller manager leads."""
-        from requorum.procedures.undelete.rules import review_keys
-
-        work, host = self._work, self.run.current_diagnosis.survivor
-        with progress.task("Watch the keys", host):
-            problems = work.pause.wait_for_leader(self.run) if work.pause.hosts else []
-            seconds = _COLLECTOR_SECONDS if work.pause.hosts or work.pause.risk else _WATCH_SECONDS
-            time.sleep(seconds + (_ELECTION_SECONDS if problems is None else 0))
-            prefixes = tuple(map(os.fsencode, self._request.prefixes))
-            review_keys(self.run.remotes[host], work.missing, work.outcomes, prefixes)
-        self._save_list()
-        return problems or []
-
-    @property
-    def _warnings(self) -> list[str]:
-        work = self._work
-        groups = {text: [key for key in work.outcomes if work.outcomes[key] == why] for why, text in _WARNINGS.items()}
-        return [*(text.format(keys=_names(keys, 20)) for text, keys in groups.items() if keys), *work.warnings]
-
-    @property
-    def _outcomes(self) -> dict[bytes, str]:
-        return {**{one.key: _MISSING for one in self._work.missing}, **self._work.outcomes}
-
-    def _save_list(self) -> None:
-        lines = (f"{quote_key(key, len(key))}\t{why}\n" for key, why in self._outcomes.items())
-        self.run.keep(KEY_LIST, "".join(lines).encode())
-
-    # For the terminal and the report
-
-    def records(self) -> Iterator[RepairFound]:
-        title = f"Undelete {self._request.subject} from {self._request.origin}"
-        for work in self.run.current_diagnosis.repairs:
-            yield RepairFound(work.name, title, work.hosts, True, (_WRITE_STEP,))
-
-    def explain_verdict(self) -> str:
-        is_refused = self.run.current_diagnosis.verdict is not Verdict.UNDELETE
-        return "An undelete needs a cluster that accepts writes." if is_refused else ""
-
-    def explain_refusal(self) -> str:
-        return "The keys cannot be brought back."
-
-    def listing(self) -> Iterator[Item]:
-        """Yield the keys. Clients change these numbers, which must not void a confirmation."""
-        work = self._work
-        found = [*_summarize(self._outcomes), *self._describe_list()]
-        if work.awaits_replay:
-            found = ["A recovery replays the WAL and lists the keys before it asks for confirmation."]
-        if found and self.run.current_diagnosis.may_continue:
-            yield "keys", "\n".join((f"Source: {work.source or 'the history in etcd'}", *found))
-            yield from (("warning", text) for text in self._warnings)
-
-    def _describe_list(self) -> list[str]:
-        path = self.run.folder / KEY_LIST
-        return [f"Every key is listed in:\n  {path}"] if path.exists() else []
-
-    def heading(self) -> str:
-        return f"This run will bring deleted keys back into cluster {self.run.inventory.cluster}."
-
-    def consequences(self) -> Iterator[Item]:
-        yield "Undelete", f"The missing keys of {self._request.subject}, from {self._request.origin}."
-        if (pause := self._work.pause).hosts:
-            yield "Pause", pause.consequence
-        if pause.risk:
-            yield "Risk", pause.risk
-        yield "Unchanged", f"No key will be overwritten{'' if pause.hosts else ', and nothing will restart'}."
-        yield "Backup", f"A snapshot will first be saved in {self.run.inventory.backup.directory}."
-
-    def closing(self, *, has_site_steps: bool) -> Iterator[Item]:
-        yield "", f"Clients see each key at once, so {invocation.name('abort')} does not delete it again."
-
-    def plan_roles(self) -> Mapping[str, tuple[str, ...]]:
-        """Return the member that receives the writes."""
-        return {"survivor": (self.run.current_diagnosis.survivor,)}
-
-    @property
-    def snapshot_hash(self) -> str:
-        return self._work.backup_hash
-
-    def ending(self) -> tuple[str, list[str]] | None:
-        """Return what the writing step has noted, which may have run in a worker."""
-        if not self.run.changes:
-            return None
-        if not self.run.acts:
-            return "healthy", ["There is no key to bring back. Nothing was changed."]
-        notes = (entry.record for entry in self.run.journal.entries() if isinstance(entry.record, Noted))
-        return "recovered", [one.text for one in notes if one.step.startswith(_WRITE_STEP)]
-
-    def results(self) -> Iterator[Item]:
-        yield from (("keys", text) for text in self._describe_list())
-        yield from (("warning", text) for text in self._warnings)
-
-
-def _summarize(outcomes: Mapping[bytes, str]) -> Iterator[str]:
-    groups = defaultdict(list)
-    for key, why in outcomes.items():
-        groups[why].append(key)
-    for why, keys in groups.items():
-        label = _LABELS.get(why, f"Skipped {why}")
-        yield f"{label}: {len(keys):,}." if why == WRITTEN else f"{label}: {len(keys):,} ({_names(keys, _SHOWN)})."
-
-
-def _names(keys: list[bytes], shown: int) -> str:
-    return ", ".join([*map(quote_key, keys[:shown]), *["..."] * (len(keys) > shown)])

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
+from requorum.client.base import EtcdClient, Pair
 from requorum.etcd.storage.kubernetes_objects import is_terminating, read_object
 from requorum.etcd.storage.kubernetes_order import ROOTS, SECRETS, split_key
-from requorum.facts.state.transactions import Pair, find_ended_leases, read_range
 from requorum.procedures.undelete.changes import DELETED, ENDING, EXISTS, OTHER_SECRET, RETIRED, WRITTEN
-from requorum.remote import Remote
 
 _SHORT_LIVED = (b"events", b"leases", b"jobs", b"controllerrevisions", b"endpointslices", b"services/endpoints")
 _REPLACEABLE = (b"pods", b"replicasets")
@@ -25,9 +24,11 @@ def judge_existing(old: Pair, now: Pair) -> str:
     return ENDING if is_terminating(now.value) and not _is_short_lived(old) else EXISTS
 
 
-def review_keys(remote: Remote, pairs: Sequence[Pair], outcomes: dict[bytes, str], prefixes: Collection[bytes]) -> None:
+def review_keys(
+    client: EtcdClient, pairs: Sequence[Pair], outcomes: dict[bytes, str], prefixes: Collection[bytes]
+) -> None:
     """Read the keys again, and correct the outcomes of those that clients have changed. Raises RemoteError."""
-    now = _read(remote, [one.key for one in pairs], prefixes)
+    now = _read(client, [one.key for one in pairs], prefixes)
     gone = []
     for old in pairs:
         present, outcome = now.get(old.key), outcomes.get(old.key)
@@ -37,11 +38,11 @@ def review_keys(remote: Remote, pairs: Sequence[Pair], outcomes: dict[bytes, str
             gone.append(old)
         elif outcome == WRITTEN and present and _is_other_secret(old, present):
             outcomes[old.key] = OTHER_SECRET
-    ended = find_ended_leases(remote, {one.lease for one in gone})
+    ended = client.find_ended_leases({one.lease for one in gone})
     outcomes.update({one.key: RETIRED if one.lease in ended or _is_short_lived(one) else DELETED for one in gone})
 
 
-def _read(remote: Remote, keys: Sequence[bytes], prefixes: Collection[bytes]) -> dict[bytes, Pair]:
+def _read(client: EtcdClient, keys: Sequence[bytes], prefixes: Collection[bytes]) -> dict[bytes, Pair]:
     """Read one range for each Kubernetes resource, with the values, and one for each other prefix, without them."""
     groups = defaultdict(list)
     for key in keys:
@@ -52,7 +53,7 @@ def _read(remote: Remote, keys: Sequence[bytes], prefixes: Collection[bytes]) ->
     return {
         one.key: one
         for (_, values), group in groups.items()
-        for one in read_range(remote, min(group), max(group) + b"\0", values=values)
+        for one in client.read_range(min(group), max(group) + b"\0", values=values)
         if values or not one.key.startswith(ROOTS)
     }
 

@@ -73,7 +73,7 @@ class KubeadmPod(StaticPod):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
 
-    def keep_alive_during(self, facts: HostFacts, change: ScriptChange) -> ScriptChange:
+    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
         tolerated = facts.unit.pod.manifest.liveness_seconds if facts.unit.pod else 0
         return KeepPodAlive(facts.name, facts.unit.runtime.unit, change, tolerated) if tolerated else change
 

@@ -7,9 +7,10 @@ only in its memory, as is its count of failed probes. So these changes restart t
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
-from requorum.changes.base import Change, ScriptChange, quote
+from requorum.changes.base import Change, ScriptChange, Shell, quote
 from requorum.changes.config import SetForce
 from requorum.changes.files import atomic_write
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
@@ -22,6 +23,8 @@ from requorum.facts.deployment.runtime import FORCE_SHELL, PROXIES
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.shell import NAMES
+from requorum.remote import Result
+from requorum.remote.recording import filtered, recorded_errors
 from requorum.runtimes.static_pod.changes import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20
@@ -259,14 +262,25 @@ move_manifest {_HOME}"""
 
 
 @dataclass(frozen=True)
-class KeepPodAlive(ScriptChange):
+class _WrappingShell:
+    """Runs each script inside other shell code."""
+
+    shell: Shell
+    wrap: Callable[[str], str]
+
+    def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
+        return self.shell.run(filtered(self.wrap(script), recorded_errors), seconds=seconds, change=change)
+
+
+@dataclass(frozen=True)
+class KeepPodAlive(Change[Shell]):
     """Apply a change that blocks etcd, and restart the kubelet each time before its liveness probe would kill etcd.
 
     A change that ends sooner causes no restart. The kubelet is never left stopped, however the script ends.
     """
 
     node: str
-    change: ScriptChange
+    change: Change
     tolerated: int
     """How many seconds of failures the probe tolerates."""
 
@@ -279,14 +293,15 @@ class KeepPodAlive(ScriptChange):
             f"{self.change.describe()}, with systemctl try-restart {self.node} every {self._interval} s until it ends"
         )
 
-    def test(self) -> str:
-        return self.change.test()
+    def do(self, shell: Shell) -> bool:
+        return self.change.do(_WrappingShell(shell, self._wrap))
 
-    def act(self) -> str:
-        return f"""trap '' PIPE HUP  # etcd continues even if the connection is lost
-block_etcd() {{
-{self.change.act()}
-}}
+    def _wrap(self, script: str) -> str:
+        return f"""#: keep the liveness probe from killing a busy etcd
+trap '' PIPE HUP  # etcd continues even if the connection is lost
+block_etcd() (
+{script}
+)
 reset_probe() {{  # ends when its input is closed
   while read -rt {self._interval} _; [ $? -gt 128 ]; do
     echo "etcd is still busy. Restarting {self.node}, so that no probe kills it."
@@ -294,11 +309,10 @@ reset_probe() {{  # ends when its input is closed
     systemctl try-restart {self.node}
   done
 }}
-local busy result
 exec {{busy}}> >(reset_probe >&2)
 block_etcd; result=$?
 exec {{busy}}>&-
-return $result"""
+exit $result"""
 
     @property
     def seconds(self) -> float:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import posixpath
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -23,7 +24,7 @@ from requorum.remote import RemoteError
 from requorum.remote.recording import harmless
 from requorum.statefulset.access.credentials import Credentials, choose_credentials
 from requorum.statefulset.access.kubectl import Kubectl, last_error
-from requorum.statefulset.access.shell import PodShell, load_script
+from requorum.statefulset.access.shell import Exchange, PodShell, load_script
 from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.facts.objects import OWNER_LABEL, Pod
 from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
@@ -140,6 +141,15 @@ class Etcdctl:
         if snapshot.revision < revision:
             raise self._failure(words, f"Its snapshot has revision {snapshot.revision}, but it had served {revision}.")
         return snapshot
+
+    @contextmanager
+    def exchange(self, shell: PodShell, script: str, *words: str, seconds: int) -> Iterator[Exchange]:
+        """Run a script in one of Requorum's pods, with a command for this member as its arguments. Raises RemoteError."""
+        etcdctl = self._command(self.settings.peer_host or self.pod.address, seconds, has_shell=True)
+        arguments = ["sh", "-c", load_script(script), script, *etcdctl, *words]
+        with shell.exchange("etcdctl.sh", arguments, seconds + 60) as exchange:
+            exchange.write(self._credentials.stdin)
+            yield exchange
 
     def _run_in_member(self, words: Sequence[str], seconds: int, host: str, *, has_shell: bool) -> str:
         etcdctl = [*self._command(host, seconds, has_shell=has_shell), *words]

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from requorum.etcd.snapshot import Snapshot
@@ -13,6 +14,7 @@ from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError, Result
 from requorum.remote.testinfra import READ_TAG
 from requorum.statefulset.access.admission import create_admitted
+from requorum.statefulset.access.client import PodClient
 from requorum.statefulset.access.crashes import CrashWatch
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.kubectl import Kubectl, last_error
@@ -86,6 +88,10 @@ class Session:
             found = self.crashes.explain(pod)
             raise EtcdctlError(member, expected="a running member", found=found, advice="Run the same command again.")
         return self.surveyor.etcdctl(workload, pod)
+
+    def client(self, workload: Workload, member: str) -> PodClient:
+        etcdctl = self.etcdctl(workload, member)
+        return PodClient(etcdctl, partial(self.temporary.client, workload, etcdctl.pod))
 
     def leader(self, workload: Workload, members: Sequence[str]) -> Etcdctl:
         """Return the etcdctl of the leader. With authentication, a follower cannot promote a learner."""

@@ -69,9 +69,9 @@ class Exchange:
     def read(self, count: int) -> bytes:
         return self._output.read(count)
 
-    def lines(self) -> Iterator[str]:
+    def lines(self, max_length: int = _MAX_LINE) -> Iterator[str]:
         """Yield the lines up to the end marker, except for empty ones."""
-        while self.exit is None and (received := self._output.readline(_MAX_LINE)).endswith(b"\n"):
+        while self.exit is None and (received := self._output.readline(max_length)).endswith(b"\n"):
             self._moved_at = time.monotonic()
             line = as_text(received).rstrip("\n")
             if line.startswith(self._marker):

@@ -13,7 +13,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal import sandbox_log
 from requorum.facts.state.api import Member, MemberList
 from requorum.remote import temp_directory
-from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
+from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.pods import START_SECONDS
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.transfer import upload
@@ -210,15 +210,13 @@ class Maintain(ClusterChange):
 
     def apply(self, session: Session) -> None:
         def run() -> str:
-            etcdctl = session.etcdctl(self.workload, self.host)
-            words = self.task.split()
+            seconds = int(self.seconds)
             if self.task == "compact":
-                words += ["--physical", str(etcdctl.revision())]
-            try:
-                etcdctl.run(*words, seconds=int(self.seconds))
-            except EtcdctlError as error:
-                if "has been compacted" not in error.found:
-                    raise
+                session.client(self.workload, self.host).compact(seconds)
+            elif self.task == "defrag":
+                session.client(self.workload, self.host).defragment(seconds)
+            else:
+                session.etcdctl(self.workload, self.host).run("alarm", "disarm", seconds=seconds)
             return ""
 
         self._await(run)

@@ -20,6 +20,7 @@ from requorum.procedures.restore.snapshots.source import SnapshotSource
 from requorum.remote import RemoteError
 from requorum.remote.temp_dir import LocalDiskFullError
 from requorum.request import Request
+from requorum.salvage.inputs import Input
 from requorum.salvage.reading.sides import explain_failure, measure_loss
 from requorum.statefulset.access.pod_files import read_certificates, read_clock
 from requorum.statefulset.access.pods import NotMountedError
@@ -95,6 +96,14 @@ class VolumeInspector:
         with refusing():
             self.read |= read_each(unread, self._read)
         return {replica.name: self.read[replica.name] for replica in replicas}
+
+    def inputs(self, replicas: Sequence[Replica]) -> list[Input]:
+        """Return the copies of those members' volumes that have writes. Raises RefusalError if none can be read."""
+        volumes = self.volumes([replica for replica in replicas if replica.claims])
+        inputs = [self._copies.input(name) for name, volume in volumes.items() if volume.has_writes]
+        if not inputs:
+            refuse_if(volume.obstacle for volume in volumes.values() if volume.obstacle)
+        return inputs
 
     def rooms(self, replicas: Sequence[Replica]) -> dict[str, Room]:
         names = [replica.name for replica in replicas if replica.claims and replica.has_volume]

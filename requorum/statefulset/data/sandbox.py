@@ -8,7 +8,7 @@ from pathlib import Path
 
 from requorum.backups.snapshot_file import read_local
 from requorum.etcd.storage.backend import read_db
-from requorum.salvage.advice import RECOVERY
+from requorum.salvage.advice import RECOVERY, Advice
 from requorum.salvage.local_etcd import LocalSandbox, sandbox_flags, select_errors
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import fetch_directories, upload
@@ -17,8 +17,8 @@ from requorum.statefulset.access.transfer import fetch_directories, upload
 class PodSandbox(LocalSandbox):
     """Prepares the sandbox's data directory on the control node, and runs etcd on a copy of it in the pod."""
 
-    def __init__(self, shell: PodShell, version: str) -> None:
-        super().__init__("etcd", version, RECOVERY)
+    def __init__(self, shell: PodShell, version: str, advice: Advice = RECOVERY) -> None:
+        super().__init__("etcd", version, advice)
         self._host = shell.member
         self._shell = shell
 

@@ -80,7 +80,6 @@ REFUSED = {
     "--quota": Request(Decisions(quota=4 << 30)),
     "--fence": Request(Decisions(fence=True)),
     "--accept-difference": Request(Decisions(differences=("v2",))),
-    "--undelete": Request(undelete=object()),
 }
 
 

@@ -70,7 +70,11 @@ def read_history(inventory: Inventory, reports: Path, snapshot: str) -> History:
         asked = present.restore.replayed if present else None
         repeated = asked.target if asked and not asked.restore and not given else None
         return History(
-            unreachable, reaches, () if reaches else [_no_revision(RECOVERY)], repeated, sources.describe_skipped()
+            unreachable,
+            reaches,
+            () if reaches else [explain_no_revision(RECOVERY)],
+            repeated,
+            sources.describe_skipped(),
         )
 
 
@@ -81,10 +85,10 @@ def read_local_history(inputs: Sequence[Input], advice: Advice) -> History:
         skipped = [*(note for one in inputs for note in one.notes), *sources.describe_damage()]
     for one in inputs:
         one.require_unchanged()
-    return History((), reaches, () if reaches else [_no_revision(advice)], skipped=skipped)
+    return History((), reaches, () if reaches else [explain_no_revision(advice)], skipped=skipped)
 
 
-def _no_revision(advice: Advice) -> Problem:
+def explain_no_revision(advice: Advice) -> Problem:
     summary = (
         "No usable database with writes was found, and no WAL that reaches back to the first entry or to a snapshot."
     )

@@ -11,20 +11,19 @@ from pathlib import Path
 import pytest
 
 from requorum.changes.executor import Executor
+from requorum.client.base import Pair
+from requorum.client.host import HostClient
 from requorum.engine.run import Run
 from requorum.engine.survey.authentication import LoginCheck
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
-from requorum.facts.state.transactions import Pair
-from requorum.platforms.kubernetes import pause
 from requorum.platforms.kubernetes.facts import API, MANAGER
 from requorum.platforms.registry import platforms_for
 from requorum.procedures import inspection
-from requorum.procedures.undelete import facts as old_keys
-from requorum.procedures.undelete import rules as written_keys
+from requorum.procedures.undelete.base import KEY_LIST
 from requorum.procedures.undelete.changes import DELETED, EXISTS, OTHER_SECRET, RETIRED, TOO_LARGE, WRITTEN, CreateKeys
-from requorum.procedures.undelete.procedure import KEY_LIST, Undelete
+from requorum.procedures.undelete.procedure import Undelete
 from requorum.remote import Remote
 from requorum.request import Request, UndeleteRequest
 from tests.unit.builders import emptied, inventory, leaderless, stopped, survey
@@ -39,11 +38,10 @@ Examine = Callable[..., Run]
 
 @pytest.fixture
 def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
-    def fake_read(remote: Remote, start: bytes, end: bytes, revision: int = 0, *, values: bool) -> list[Pair]:
+    def fake_read(_: HostClient, start: bytes, end: bytes, revision: int = 0, *, values: bool) -> list[Pair]:
         return [one if values else replace(one, value=b"") for one in KEYS[revision] if start <= one.key < end]
 
-    for module in (old_keys, written_keys, pause):
-        monkeypatch.setattr(module, "read_range", fake_read)
+    monkeypatch.setattr(HostClient, "read_range", fake_read)
     monkeypatch.setattr(Remote, "_connected", lambda _: pytest.fail("a made-up host was contacted"))
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
@@ -228,10 +226,10 @@ REPLICAS = Pair(b"/registry/replicasets/shop/a", stored("a", "Deployment/a"))
     ],
 )
 def test_a_key_that_a_client_deletes_again_fails_the_step(shop, monkeypatch, old, first, now, outcome) -> None:
-    monkeypatch.setattr("requorum.procedures.undelete.procedure.find_ended_leases", lambda *_: set())
+    monkeypatch.setattr(HostClient, "find_ended_leases", lambda *_: set())
     undelete = shop(HEALTHY, old=[old])
     undelete.run.mode = "recovery"
-    monkeypatch.setattr(written_keys, "find_ended_leases", lambda _, leases: leases & {5})
+    monkeypatch.setattr(HostClient, "find_ended_leases", lambda _, leases: leases & {5})
     monkeypatch.setattr(time, "sleep", lambda _: KEYS[0].extend([replace(old, value=now)] if now else []))
     write_of(undelete).outcomes[old.key] = first
     problems = [(one.code, old.key.decode() in one.summary) for one in undelete.check_written()]

@@ -1,0 +1,124 @@
+"""Reach a member with the etcdctl of its host. Many transactions share one round trip."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from requorum.changes.base import ChangeFailedError
+from requorum.client.base import Creation, EtcdClient, Pair
+from requorum.client.transactions import (
+    HIDDEN_ERROR,
+    KNOWN_ERRORS,
+    QUOTED_INPUT,
+    SECONDS,
+    encode_creation,
+    encode_lookup,
+    encode_range,
+    parse_pairs,
+    read_failure,
+)
+from requorum.facts.shell import CTL
+from requorum.parsing.etcd_log import readable_log
+from requorum.remote import Remote, Result
+from requorum.remote.recording import filtered, recorded_errors
+
+_RUN = rf"""
+etcdctl_path=$(tool etcdctl)
+exec {{output}}>&1
+txn() {{  # runs the transaction in the next $1 bytes of the input
+  local errors
+  errors=$(head -c "$1" | PATIENCE={SECONDS}s ctl txn "${{@:2}}" 2>&1 >&$output) && return
+  grep -avE '{QUOTED_INPUT}' <<< "$errors" | grep -aoE '{KNOWN_ERRORS}' | tail -n 1 | grep . >&2 ||
+    echo "{HIDDEN_ERROR}" >&2
+  return 1
+}}
+"""
+_LEASES = """
+ctl lease list < /dev/null 2> /dev/null | grep -E '^(found [0-9]+ leases|-?[0-9a-f]+)$' && exit
+while read -r lease; do  # etcd 3.2 cannot list them
+  answer=$(ctl lease timetolive -- "$lease" < /dev/null 2>&1) || [[ $answer == *'not found'* ]] || {
+    echo "$answer" >&2; exit 1; }
+  [[ $answer != *'remaining('[0-9]* ]] || echo "$lease"
+done
+"""
+_COMPACT = """compact() {  # returns once this member has removed the records, even those of an earlier compaction
+  local output
+  output=$(ctl compaction --physical "$1" 2>&1) || [[ $output == *"has been compacted"* ]] || {
+    echo "$output" >&2; return 1; }
+}"""
+
+
+class HostClient(EtcdClient):
+    def __init__(self, remote: Remote) -> None:
+        self._remote = remote
+
+    def read_range(self, start: bytes, end: bytes, revision: int = 0, *, values: bool = True) -> list[Pair]:
+        pairs: list[Pair] = []
+        limit = 1 << 17
+        while True:
+            result = self._read(encode_range(start, end, revision, limit, values=values))
+            if result.truncated and limit > 1:
+                limit = max(1, result.stdout.count('"key":') // 2)
+                continue
+            page = self._parse(result)
+            pairs += page
+            if len(page) < limit:
+                return pairs
+            start = page[-1].key + b"\0"
+
+    def find_existing(self, keys: Sequence[bytes]) -> set[bytes]:
+        return {pair.key for pair in self._parse(self._read(encode_lookup(keys)))}
+
+    def find_ended_leases(self, leases: Collection[int]) -> set[int]:
+        wanted = set(leases) - {0}
+        if not wanted:
+            return set()
+        listed = "".join(f"{lease:x}\n" for lease in wanted).encode()
+        result = self._remote.run(f"#: list the leases\n{CTL}{_LEASES}", seconds=SECONDS + len(wanted), stdin=listed)
+        if result.exit != 0:
+            raise read_failure(self._remote.name, "a list of leases", result.stderr)
+        return wanted - {int(line, 16) for line in result.stdout.splitlines() if " " not in line}
+
+    def create(self, batches: Sequence[Sequence[Pair]]) -> Creation:
+        texts = [encode_creation(batch) for batch in batches]
+        script = f"""#: create the keys that do not exist
+{CTL}{_RUN}
+for size in {" ".join(str(len(text)) for text in texts)}; do
+  answer=$(exec {{output}}>&1; txn $size) || {{ cat > /dev/null; exit 1; }}
+  echo "${{answer:0:7}}"
+  [[ $answer == SUCCESS* ]] || break
+done
+cat > /dev/null"""
+        seconds = 2 * SECONDS + 5 * len(texts)
+        result = self._remote.run(script, seconds=seconds, stdin="".join(texts).encode(), change=True)
+        answers = result.stdout.split()
+        written = answers.count("SUCCESS")
+        if written == len(texts) or "FAILURE" in answers:
+            return Creation(written)
+        return Creation(written, result.stderr.strip() or "etcdctl gave no answer.")
+
+    def compact(self, seconds: int) -> None:
+        commands = """header=$(ctl get --consistency=l requorum/probe -w json) || exit 1
+[[ $header =~ '"revision":'([0-9]+) ]] || { echo "etcd did not report its revision." >&2; exit 1; }
+compact "${BASH_REMATCH[1]}"
+"""
+        self._maintain("compact the history", commands, seconds)
+
+    def defragment(self, seconds: int) -> None:
+        self._maintain("defragment the database", "compact 1 && ctl defrag >&2", seconds)
+
+    def _maintain(self, title: str, commands: str, seconds: int) -> None:
+        script = f"#: {title}\n{CTL}{_COMPACT}\nPATIENCE={seconds}s\n{commands}"
+        result = self._remote.run(filtered(script, recorded_errors), seconds=2 * seconds + 30, change=True)
+        if result.exit != 0:
+            output = readable_log(recorded_errors(result.stderr))
+            raise ChangeFailedError(f"exit {result.exit}: {output.strip()[-2000:]}")
+
+    def _read(self, transaction: str) -> Result:
+        script = f"#: read keys\n{CTL}{_RUN}txn {len(transaction)} -w json"
+        return self._remote.run(script, seconds=5 * SECONDS, stdin=transaction.encode())
+
+    def _parse(self, result: Result) -> list[Pair]:
+        if result.exit != 0:
+            raise read_failure(self._remote.name, "the requested keys", result.stderr)
+        return parse_pairs(self._remote.name, result.stdout)

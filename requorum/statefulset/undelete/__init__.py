@@ -1,0 +1,1 @@
+"""Bring deleted keys back into the running cluster of a StatefulSet."""

@@ -1,0 +1,35 @@
+"""Note the snapshot of an unfinished undelete in the reports directory, where that snapshot is too."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from requorum.statefulset.access.session import Session
+from requorum.statefulset.access.transfer import writing_locally
+from requorum.statefulset.changes.base import ClusterChange
+
+
+@dataclass(frozen=True)
+class RememberSnapshot(ClusterChange):
+    file: Path
+    snapshot: Path
+
+    def describe(self) -> str:
+        return f"name the snapshot in {self.file.name} in the reports directory"
+
+    def apply(self, session: Session) -> None:
+        with writing_locally(self.file.parent):
+            self.file.write_text(f"{self.snapshot.relative_to(self.file.parent)}\n")
+
+
+@dataclass(frozen=True)
+class ForgetSnapshot(ClusterChange):
+    file: Path
+
+    def describe(self) -> str:
+        return f"remove {self.file.name} from the reports directory"
+
+    def apply(self, session: Session) -> None:
+        with writing_locally(self.file.parent):
+            self.file.unlink(missing_ok=True)

@@ -1,0 +1,91 @@
+"""Find a deletion in a StatefulSet and undo it. The image has no shell, and etcd asks for a password."""
+
+from __future__ import annotations
+
+import base64
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+
+import pytest
+
+from lab.statefulset import PASSWORD
+from tests.rehearsal.statefulset.user import User
+
+pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
+
+SECRET = b"a-confidential-value!"
+
+
+@contextmanager
+def writing(etcd):
+    """Write keys during the block, and assert that every write succeeds and stays."""
+    has_ended = threading.Event()
+
+    def write():
+        keys = set()
+        with closing(etcd.client(1)) as client:
+            while not has_ended.wait(0.3):
+                keys.add(key := b"/live/%d" % len(keys))
+                client.put(key, b"new")
+        return keys
+
+    with ThreadPoolExecutor() as pool:
+        written = pool.submit(write)
+        try:
+            yield
+        finally:
+            has_ended.set()
+    assert set(etcd.read_all(2, "/live/")) == written.result() != set()
+
+
+def contents(etcd, member):
+    return {key: pair.value for key, pair in etcd.read_all(member, "/app/").items()}
+
+
+def is_writing_keys(record):
+    return "create the missing keys" in record.get("shown", "")
+
+
+def test_a_deleted_prefix_comes_back_while_a_client_writes(deploy, tmp_path):
+    etcd = deploy(password=True)
+    user = User(etcd, tmp_path)
+    with closing(etcd.client(0)) as client:
+        client.put_all((b"/app/more/%d" % number, SECRET) for number in range(100))
+        client.put(b'/app/odd "\n\xff', bytes(range(256)) * 1000)
+        client.put(b"/app/leased", SECRET, client.grant(3600))
+        expected = contents(etcd, 0) | {b"/app/more/7": b"newer"}
+        etcd.etcdctl(0, "del", "--prefix", "/app/")
+        revision = client.put(b"/app/more/7", b"newer")
+
+    with writing(etcd):
+        user.run("history")
+        advised = user.advised("python -m requorum recover -i prod.yaml --undelete")
+        flags = advised[advised.index("--undelete") :]
+        assert "the history in etcd" in user.run("plan", *flags)
+        [plan] = tmp_path.glob("reports/*/*/plan.json")
+        user.kill(user.recover_until(is_writing_keys, *flags, f"--plan-file={plan}"))
+        assert list(contents(etcd, 0)) == [b"/app/more/7"]
+
+        # After a compaction, the keys come from the snapshot of the killed run.
+        etcd.etcdctl(0, "compact", "--physical", str(revision))
+        assert f"Keys brought back: {len(expected) - 1}." in user.run("recover", *flags, f"--plan-file={plan}")
+        assert source_in(user.output).endswith("snapshot.db")
+        assert [contents(etcd, member) for member in etcd.members] == [expected] * 3
+        user.assert_nothing_left()
+
+        # That undelete has ended, so the next one replays the WAL.
+        etcd.etcdctl(0, "del", "/app/more/8")
+        assert "Keys brought back: 1." in user.pytest("runbook", "-n2", f"--confirm={user.name}", *flags)
+        assert "wal" in source_in(user.output)
+        assert contents(etcd, 2) == expected
+
+    user.assert_nothing_left()
+    user.python("requorum", "verify", str(user.journals()[-1].parent))
+    for journal in user.journals():
+        for secret in (SECRET, base64.b64encode(SECRET), PASSWORD.encode()):
+            assert secret not in journal.read_bytes()
+
+
+def source_in(output):
+    return output.partition("Source:")[2].partition("Missing keys")[0].strip()
