@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from requorum.changes.base import ChangeFailedError
 from requorum.client.base import Creation, EtcdClient, Pair
@@ -49,8 +49,10 @@ _COMPACT = """compact() {  # returns once this member has removed the records, e
 
 
 class HostClient(EtcdClient):
-    def __init__(self, remote: Remote) -> None:
+    def __init__(self, remote: Remote, protect: Callable[[str], str] = str) -> None:
+        """`protect` puts further shell code around a script that may block etcd."""
         self._remote = remote
+        self._protect = protect
 
     def read_range(self, start: bytes, end: bytes, revision: int = 0, *, values: bool = True) -> list[Pair]:
         pairs: list[Pair] = []
@@ -108,7 +110,8 @@ compact "${BASH_REMATCH[1]}"
         self._maintain("defragment the database", "compact 1 && ctl defrag >&2", seconds)
 
     def _maintain(self, title: str, commands: str, seconds: int) -> None:
-        script = f"#: {title}\n{CTL}{_COMPACT}\nPATIENCE={seconds}s\n{commands}"
+        body = self._protect(f"PATIENCE={seconds}s\n{commands}")
+        script = f"#: {title}\n{CTL}{_COMPACT}\n{body}"
         result = self._remote.run(filtered(script, recorded_errors), seconds=2 * seconds + 30, change=True)
         if result.exit != 0:
             output = readable_log(recorded_errors(result.stderr))

@@ -9,6 +9,7 @@ from typing import Protocol
 from requorum.changes import Change, ScriptChange
 from requorum.changes.backup import snapshot_cleanup
 from requorum.changes.restart import KillHung
+from requorum.client.maintenance import Maintenance
 from requorum.etcd.config.env_file import FORCE_LINES, with_force
 from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
 from requorum.facts.deployment.runtime import MANIFEST
@@ -65,7 +66,7 @@ class Runtime(RuntimeAdvisor[HostFacts], Protocol):
         """Tell a joiner about the cluster of `through`, if `initial-cluster` cannot do that."""
         return []
 
-    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
+    def keep_alive_during(self, facts: HostFacts, change: Maintenance) -> Change:
         """Keep health checks from killing etcd during a change in which it answers no request."""
         return change
 

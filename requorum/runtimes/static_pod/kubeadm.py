@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from requorum.changes import Change, ScriptChange
 from requorum.changes.backup import SavePodLog
+from requorum.client.maintenance import Maintenance
 from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.containers import manifest
@@ -73,7 +74,7 @@ class KubeadmPod(StaticPod):
             return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
         return [_stop(facts, KUBEADM.aside)]
 
-    def keep_alive_during(self, facts: HostFacts, change: Change) -> Change:
+    def keep_alive_during(self, facts: HostFacts, change: Maintenance) -> Change:
         tolerated = facts.unit.pod.manifest.liveness_seconds if facts.unit.pod else 0
         return KeepPodAlive(facts.name, facts.unit.runtime.unit, change, tolerated) if tolerated else change
 

@@ -7,14 +7,15 @@ only in its memory, as is its count of failed probes. So these changes restart t
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 
-from requorum.changes.base import Change, ScriptChange, Shell, quote
+from requorum.changes.base import Change, ScriptChange, quote
 from requorum.changes.config import SetForce
 from requorum.changes.files import atomic_write
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.changes.start_log import WATCH_LOG
+from requorum.client.host import HostClient
+from requorum.client.maintenance import Maintenance
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
 from requorum.facts.containers.pod_profile import KUBEADM
@@ -23,8 +24,7 @@ from requorum.facts.deployment.runtime import FORCE_SHELL, PROXIES
 from requorum.facts.host import HostFacts
 from requorum.facts.machine.process import IS_RUNNING
 from requorum.facts.shell import NAMES
-from requorum.remote import Result
-from requorum.remote.recording import filtered, recorded_errors
+from requorum.remote import Remote
 from requorum.runtimes.static_pod.changes import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20
@@ -262,25 +262,14 @@ move_manifest {_HOME}"""
 
 
 @dataclass(frozen=True)
-class _WrappingShell:
-    """Runs each script inside other shell code."""
-
-    shell: Shell
-    wrap: Callable[[str], str]
-
-    def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
-        return self.shell.run(filtered(self.wrap(script), recorded_errors), seconds=seconds, change=change)
-
-
-@dataclass(frozen=True)
-class KeepPodAlive(Change[Shell]):
+class KeepPodAlive(Change[Remote]):
     """Apply a change that blocks etcd, and restart the kubelet each time before its liveness probe would kill etcd.
 
     A change that ends sooner causes no restart. The kubelet is never left stopped, however the script ends.
     """
 
     node: str
-    change: Change
+    change: Maintenance
     tolerated: int
     """How many seconds of failures the probe tolerates."""
 
@@ -293,12 +282,12 @@ class KeepPodAlive(Change[Shell]):
             f"{self.change.describe()}, with systemctl try-restart {self.node} every {self._interval} s until it ends"
         )
 
-    def do(self, shell: Shell) -> bool:
-        return self.change.do(_WrappingShell(shell, self._wrap))
+    def do(self, remote: Remote) -> bool:
+        self.change.request(HostClient(remote, self._protect))
+        return True
 
-    def _wrap(self, script: str) -> str:
-        return f"""#: keep the liveness probe from killing a busy etcd
-trap '' PIPE HUP  # etcd continues even if the connection is lost
+    def _protect(self, script: str) -> str:
+        return f"""trap '' PIPE HUP  # etcd continues even if the connection is lost
 block_etcd() (
 {script}
 )

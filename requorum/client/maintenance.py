@@ -1,0 +1,28 @@
+"""The base class of the changes that only ask a host's member for maintenance."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from dataclasses import dataclass, field
+
+from requorum.changes.base import Change
+from requorum.client.base import EtcdClient
+from requorum.client.host import HostClient
+from requorum.remote import Remote
+
+
+@dataclass(frozen=True)
+class Maintenance(Change[Remote]):
+    patience: int = field(repr=False)
+    """The seconds that each request may take."""
+
+    @abstractmethod
+    def request(self, client: EtcdClient) -> None: ...
+
+    def do(self, remote: Remote) -> bool:
+        self.request(HostClient(remote))
+        return True
+
+    @property
+    def seconds(self) -> float:
+        return 2 * self.patience
