@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -60,8 +61,7 @@ def test_a_deleted_prefix_comes_back_while_a_client_writes(deploy, tmp_path):
 
     with writing(etcd):
         user.run("history")
-        advised = user.advised("python -m requorum recover -i prod.yaml --undelete")
-        flags = advised[advised.index("--undelete") :]
+        flags = re.search(r"--undelete .*", user.output)[0].split()
         assert "the history in etcd" in user.run("plan", *flags)
         [plan] = tmp_path.glob("reports/*/*/plan.json")
         user.kill(user.recover_until(is_writing_keys, *flags, f"--plan-file={plan}"))
