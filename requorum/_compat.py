@@ -382,10 +382,12 @@ def keep_script_subclasses() -> None:
     """Let a site's subclass of `Change` still be a script if it defines `act` or `test`, as every change was in 0.5.0."""
     base = import_module("requorum.changes.base")
 
-    def adopt(cls: type) -> None:
+    def adopt(cls: Any) -> None:
         if not issubclass(cls, base.ScriptChange) and (hasattr(cls, "act") or hasattr(cls, "test")):
             bases = tuple(parent for parent in cls.__bases__ if parent is not base.Change)
             cls.__bases__ = (*bases, base.ScriptChange)
+            if "do" in vars(cls) and "longest_seconds" not in vars(cls):  # Its `act` may only raise an error.
+                cls.longest_seconds = base.Change.longest_seconds
         super(base.Change, cls).__init_subclass__()
 
     base.Change.__init_subclass__ = classmethod(adopt)

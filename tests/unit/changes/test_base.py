@@ -114,3 +114,13 @@ def test_a_site_change_of_an_earlier_release_is_still_a_script(tmp_path: Path) -
             return f"touch {tmp_path}/file"
 
     assert [Released("h").do(LocalShell()) for _ in range(2)] == [True, False]
+
+
+def test_a_site_change_with_its_own_do_needs_no_script() -> None:
+    class Released(api.Change):
+        def act(self):
+            raise NotImplementedError
+
+        describe = test = do = act
+
+    assert Released("h").longest_seconds == 30
