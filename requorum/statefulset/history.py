@@ -47,7 +47,7 @@ def _read_volumes(survey: Survey, inspector: VolumeInspector) -> History:
         refuse_if(check_settings(survey))
     refuse_if(check_storage(survey, [replica for replica in survey.replicas.values() if not replica.claims]))
 
-    # A quorum has every committed write, and its revisions are the ones that an undelete takes.
+    # An undelete takes the revisions of the serving members.
     replicas = survey.serving
     obstacles = []
     if not replicas:
@@ -67,4 +67,6 @@ def _read_volumes(survey: Survey, inspector: VolumeInspector) -> History:
     with closing(Sources(PathProvider(choice.inputs, RECOVERY, inspector.version), given)) as sources:
         reaches = sources.reachable()
         skipped = [*choice.left_out, *choice.notes, *sources.describe_damage()]
+    if survey.serving:
+        skipped += [f"{replica.name} does not serve, so its volume was not read." for replica in survey.failed]
     return History(unread, reaches, () if reaches else [explain_no_revision(RECOVERY)], skipped=skipped)

@@ -67,6 +67,8 @@ class Undelete(BaseUndelete[StatefulSetRun]):
         recovery = ordinary()
         if recovery.verdict not in (Verdict.HEALTHY, Verdict.DEGRADED):
             return DATA_IN_DOUBT
+        if survey.failed and recovery.problems:  # The diagnosis may have ended before it compared that member's volume.
+            return DATA_IN_DOUBT
         if any(problem.code in _OTHER_DATA for problem in recovery.problems):
             return DATA_IN_DOUBT
         return ""

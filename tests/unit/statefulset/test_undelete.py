@@ -9,6 +9,7 @@ import pytest
 
 from requorum.client.base import Creation, Pair
 from requorum.client.transactions import HIDDEN_ERROR, encode_creation
+from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.request import Request, UndeleteRequest
 from requorum.statefulset.access.client import PodClient
@@ -79,6 +80,11 @@ def test_a_cluster_that_needs_a_recovery_is_refused(examine, state):
 
 def test_a_quorum_that_is_behind_a_stopped_member_is_refused(examine):
     assert codes(examine(DEGRADED, {0: volume(0, revision=900)})) == ["undelete-not-writable"]
+
+
+def test_a_quorum_beside_a_volume_that_was_not_read_is_refused(examine):
+    unread = replace(volume(0), obstacle=Problem("volume-unreadable", "etcd-0", "It cannot be mounted."))
+    assert codes(examine(DEGRADED, {0: unread})) == ["undelete-not-writable"]
 
 
 def test_the_keys_must_fit_the_quota(examine):
