@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from requorum import procedures
 from requorum.api import operations
-from requorum.changes import Change
+from requorum.changes import Change, ScriptChange
 from requorum.changes.executor import Executor
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.deleted_data import check_data_directory

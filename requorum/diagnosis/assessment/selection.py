@@ -335,14 +335,29 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
 
 def _recommend(inventory: Inventory, histories: Sequence[History], keeping: partial[Selection]) -> History:
     """Return a history that contains the others, the working quorum's if possible, or else the one with the most data."""
-    is_unwanted = partial(_is_unwanted, inventory)
-    sound = sorted(
-        [one for one in histories if not is_damaged(one.best)] or histories,
-        key=lambda h: (is_unwanted(h), not h.voter, h.is_copy, not h.is_serving, -revision_of(h.best), -len(h.hosts)),
+    undamaged = [history for history in histories if not is_damaged(history.best)] or histories
+    ranked = sorted(undamaged, key=partial(_rank, inventory))
+    for history in ranked:
+        if not keeping(history).losing:
+            return history
+
+    # Every choice loses writes, so the operator has to decide. The revision only suggests where most was written.
+    wanted = [history for history in ranked if not _is_unwanted(inventory, history)] or ranked
+    return max(
+        wanted, key=lambda history: (revision_of(history.best), history.is_serving, -len(keeping(history).losing))
     )
-    complete = next((one for one in sound if not keeping(one).losing), None)
-    wanted = [one for one in sound if not is_unwanted(one)] or sound
-    return complete or max(wanted, key=lambda one: (revision_of(one.best), one.is_serving, -len(keeping(one).losing)))
+
+
+def _rank(inventory: Inventory, history: History) -> tuple[int, ...]:
+    """Return the order of preference among histories that lose nothing. The lowest comes first."""
+    return (
+        _is_unwanted(inventory, history),  # The operator means to do without these hosts.
+        not history.voter,  # A new cluster can be forced only on a voter.
+        history.is_copy,  # A copy has the ID of another host's member.
+        not history.is_serving,  # Keeping a working quorum spares its clients an outage.
+        -revision_of(history.best),
+        -len(history.hosts),  # Fewer members have to be replaced.
+    )
 
 
 def _is_unwanted(inventory: Inventory, history: History) -> bool:
@@ -352,17 +367,23 @@ def _is_unwanted(inventory: Inventory, history: History) -> bool:
 
 def _needs_choice(inventory: Inventory, kept: History, found: Selection) -> bool:
     """Return whether the operator may want another history, because it may have clients or was chosen on purpose."""
-    written = [one for one, _ in found.others if not one.is_blank]
-    return bool(found.entangled) or any(
-        one.is_serving
-        or _is_unwanted(inventory, kept)
-        or any(
-            f.own_marker or f.urls_of_members.intersection(f.listening_peer_urls) - kept.best.urls_of_members
-            for f in one.hosts
-        )
-        or (not kept.is_serving and (any(map(is_restored, one.hosts)) or has_alarm(kept.best, CORRUPT)))
-        for one in written
-    )
+    if found.entangled:
+        return True
+    for history, _ in found.others:
+        if history.is_blank:
+            continue
+        if history.is_serving or _is_unwanted(inventory, kept):
+            return True
+        for facts in history.hosts:
+            if facts.own_marker:  # An earlier recovery chose this host.
+                return True
+            listening = facts.urls_of_members.intersection(facts.listening_peer_urls)
+            if listening - kept.best.urls_of_members:  # Its members on unreachable hosts may be serving clients.
+                return True
+        # Someone restored the other history on purpose, or etcd itself doubts the kept one.
+        if not kept.is_serving and (any(map(is_restored, history.hosts)) or has_alarm(kept.best, CORRUPT)):
+            return True
+    return False
 
 
 def _unnamed_strangers(inventory: Inventory, kept: History, found: Selection) -> tuple[str, ...]:

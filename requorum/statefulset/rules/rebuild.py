@@ -73,6 +73,8 @@ def plan_rebuild(survey: Survey, inputs: RebuildInput, decisions: Decisions, ins
         refuse_if(check_strangers(survey, find_newest_membership(inputs.sources).members, decisions))
     mounted = _require_mounted_pods(survey, volumes)
 
+    # No pod survives as a member. As in a salvage (`salvage.sources`), the best database among the sources is the base,
+    # and their WALs add the later writes.
     forecast = inspector.forecast(tuple(inputs.sources), decisions)
     forecast = _add_loss_since_fence(survey, inputs.sources, forecast)
     space = _plan_space(survey, inputs, survey.replicas[mounted[0]], forecast.size)
