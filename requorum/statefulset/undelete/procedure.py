@@ -9,6 +9,7 @@ from requorum.changes.base import Change
 from requorum.client.base import EtcdClient
 from requorum.diagnosis.preflight.capacity import CORRUPT, NOSPACE
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.wording import lines
 from requorum.engine.roles import CONTROL_NODE
 from requorum.platforms.kubernetes.pause import Pause
 from requorum.procedures.description import Item
@@ -18,6 +19,7 @@ from requorum.statefulset.access.session import MemberShell
 from requorum.statefulset.changes.pods import RemoveOwnPods
 from requorum.statefulset.facts.survey import names_of
 from requorum.statefulset.procedure import Recovery
+from requorum.statefulset.rules.causes import MOUNT_OBSTACLES
 from requorum.statefulset.rules.diagnose import diagnose_without_volumes
 from requorum.statefulset.rules.login import check_asked
 from requorum.statefulset.rules.quota import find_quota
@@ -67,10 +69,15 @@ class Undelete(BaseUndelete[StatefulSetRun]):
         recovery = ordinary()
         if recovery.verdict not in (Verdict.HEALTHY, Verdict.DEGRADED):
             return DATA_IN_DOUBT
-        if survey.failed and recovery.problems:  # The diagnosis may have ended before it compared that member's volume.
-            return DATA_IN_DOUBT
         if any(problem.code in _OTHER_DATA for problem in recovery.problems):
             return DATA_IN_DOUBT
+        # Any other refusal may have ended the diagnosis before it compared a failed member's volume.
+        causes = [problem for problem in recovery.problems if problem.code != "member-exits"]
+        if survey.failed and causes:
+            advice = (
+                "To go on without reading that volume, add `--lost POD`." if causes[0].code in MOUNT_OBSTACLES else ""
+            )
+            return lines(DATA_IN_DOUBT, f"{causes[0].host}: {causes[0].summary}".removeprefix(": "), advice)
         return ""
 
     @property
