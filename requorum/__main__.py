@@ -3,7 +3,6 @@
 import sys
 
 from requorum.cli import main
-from requorum.request import MODULE
 
 if __name__ == "__main__":
-    sys.exit(main(program=MODULE))
+    sys.exit(main(is_module=True))

@@ -34,6 +34,7 @@ examples:
   requorum get snapshot.db /registry/secrets/shop/login -w yaml
 """
 _NAMED_KEYS = 10
+_SWITCHES = ("--prefix", "--from-key", "--keys-only", "--count-only", "--print-value-only", "--hex")
 
 
 def add_arguments(parser: Parser) -> None:
@@ -60,6 +61,21 @@ def add_arguments(parser: Parser) -> None:
         help="simple, json, fields, yaml (Kubernetes objects) or raw (the bytes of one value)",
     )
     add("--identity", action="append", metavar="FILE", help="decrypt a backup with this private key")
+
+
+def resolve_switches(words: list[str]) -> list[str]:
+    """Return the command line with etcdctl's forms `--prefix=true` and `--prefix=false` rewritten for argparse."""
+    end = words.index("--") if "--" in words else len(words)
+    resolved: list[str] = []
+    for word in words[:end]:
+        flag, _, value = word.partition("=")
+        if flag in _SWITCHES and value.lower() in ("true", "t", "1"):
+            resolved.append(flag)
+        elif flag in _SWITCHES and value.lower() in ("false", "f", "0"):
+            resolved = [earlier for earlier in resolved if earlier != flag]
+        else:
+            resolved.append(word)
+    return resolved + words[end:]
 
 
 def run(args: argparse.Namespace) -> int:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr, suppress
 from typing import Any, TextIO, cast
 
-from requorum.cli.parser import INTERRUPTED, TROUBLE, USAGE_ERROR
+from requorum.cli.parser import INTERRUPTED, TROUBLE, USAGE_ERROR, report_interruption
 
 Document = dict[str, Any]
 
@@ -43,7 +43,10 @@ def run_with_document(command: str, run: Callable[[Document], int]) -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with _stdout_on_stderr(), redirect_stderr(cast(TextIO, errors)):
-            code = run(document)
+            try:
+                code = run(document)
+            except KeyboardInterrupt:
+                code = report_interruption()
     except SystemExit as error:  # a wrong command line
         code = int(error.code or 0)
         if code == TROUBLE:

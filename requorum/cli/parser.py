@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -35,6 +36,12 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         self.exit(self.usage_error, f"ERROR: {message}\n       See `{self.prog} --help`.\n")
+
+
+def report_interruption() -> int:
+    """Say that the command was interrupted, and return its exit code."""
+    sys.stderr.write("\nInterrupted.\n")
+    return INTERRUPTED
 
 
 def path_argument(text: str) -> Path:

@@ -14,6 +14,7 @@ from pathlib import Path
 import yaml
 
 from requorum.inventory.document import compose, read
+from requorum.inventory.hints import likely_meant
 from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.model import (
     Backup,
@@ -61,8 +62,15 @@ def load(path: Path, data: bytes | None = None) -> Inventory:
     data = read(path) if data is None else data
     root = compose(path, data)
     sha256 = hashlib.sha256(data).hexdigest()
-    if isinstance(root, yaml.MappingNode) and any(str(key.value).lower() == "statefulset" for key, _ in root.value):
+    if isinstance(root, yaml.MappingNode) and any(_is_statefulset_key(key) for key, _ in root.value):
         from requorum.inventory.statefulset import read_statefulset_inventory
 
         return replace(read_statefulset_inventory(path, sha256, root), source=data)
     return replace(read_inventory(path, sha256, root), source=data)
+
+
+def _is_statefulset_key(key: yaml.Node) -> bool:
+    """Return whether a key is `statefulset` or a misspelling of it, which that kind's reader then reports."""
+    if not isinstance(key, yaml.ScalarNode) or key.value.lower().startswith("x-"):
+        return False
+    return bool(likely_meant(key.value, ["statefulset"]))

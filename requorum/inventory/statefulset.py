@@ -103,6 +103,8 @@ def read_statefulset_inventory(path: Path, sha256: str, root: yaml.Node) -> Stat
     problems = Problems(path)
     top = Value(root, "", root.start_mark.line + 1, problems)
     fields = top.fields(TOP_FIELDS) or {}
+    if "statefulset" not in fields and (misspelling := problems.error()):
+        raise misspelling
     base_dir = path.absolute().parent
     inventory = StatefulSetInventory(
         path,

@@ -18,10 +18,12 @@ from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import lab.cli
-from requorum import api, cli
+from requorum import api
 from requorum.audit.integrity import verify
 from requorum.audit.report import summary
 from requorum.audit.report.builder import build_report
+from requorum.cli.commands import build_parser
+from requorum.cli.parser import USAGE_ERROR
 from requorum.inventory import hints
 from requorum.inventory import statefulset as statefulset_inventory
 from requorum.plugin import fixtures, hooks, outcome
@@ -33,7 +35,7 @@ from tests.unit.docs.test_step_table import DIRECTORIES, names_of
 def interface() -> dict[str, Any]:
     """Return the entries of each part of the interface, and under `signatures` the parameters of the API's functions."""
     parts = {
-        "commands": _arguments(cli.build_parser(), "requorum"),
+        "commands": _arguments(build_parser(), "requorum"),
         "pytest options": _arguments(_pytest_parser(), "pytest"),
         "lab commands": _arguments(lab.cli._parser(), "lab"),
         "exit codes": _exit_codes(),
@@ -104,7 +106,7 @@ def _exit_codes() -> list[str]:
         "done": outcome.DONE,
         "failed": outcome.FAILED,
         "interrupted": outcome.INTERRUPTED,
-        "usage error": cli.USAGE_ERROR,
+        "usage error": USAGE_ERROR,
         "nothing applies": outcome.NONE_CHOSEN,
         "refused": outcome.REFUSED,
         **{f"verify {status.name.lower()}": status.value for status in verify.Status},

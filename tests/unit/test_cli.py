@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from requorum import __version__, bundle, cli, invocation
+from requorum.cli import get
+from requorum.cli.commands import COMMANDS, build_parser
 from requorum.request import Request
 
 USAGE = 4
@@ -61,6 +63,14 @@ def test_a_command_is_a_call_of_pytest(passed: list[str], line: str, directory: 
         ("explain zzz", "`requorum explain` lists all codes"),
         ("-i a check", "The command comes before -i"),
         ("recovr -i a", "invalid choice"),
+        ("recovr -i a", "Did you mean `requorum recover`?"),
+        ("restore a.db", "`requorum recover -i FILE --restore SNAPSHOT`"),
+        ("zzz", "The commands are init, check"),
+        ("get a.db / --prefx", "Did you mean --prefix?"),
+        ("get a.db / --prefix=maybe", "'maybe'"),
+        ("recover -i a --dry-run", "use `requorum plan`"),
+        ("plan -i a --dry-run=client", "leave out --dry-run"),
+        ("recover -i a --surv b", "Did you mean --survivor?"),
         ("plan -i a --confirm prod", "unrecognized arguments: --confirm"),
         ("recover -i a --precond", "unrecognized arguments: --precond"),
         ("recover -i a --plan", "Use `requorum plan`"),
@@ -77,6 +87,33 @@ def test_a_wrong_command_line_runs_nothing(
     assert message in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(
+    ("line", "key", "is_prefix"),
+    [("k --prefix=true", "k", True), ("k --prefix --prefix=false", "k", False), ("-- --hex=1", "--hex=1", False)],
+)
+def test_get_accepts_values_for_switches(monkeypatch: pytest.MonkeyPatch, line: str, key: str, is_prefix: bool) -> None:
+    received = []
+    monkeypatch.setattr(get, "run", lambda args: received.append((args.key, args.prefix)) or 0)
+    assert cli.main(["get", "a.db", *line.split()]) == 0
+    assert received == [(key, is_prefix)]
+
+
+@pytest.mark.parametrize("module", ["requorum.request", "requorum.cli.verify"])
+def test_ctrl_c_during_an_import_prints_no_traceback(module: str) -> None:
+    script = f"""
+import runpy, signal, sys
+signal.signal(signal.SIGINT, signal.default_int_handler)
+class Interrupter:
+    def find_spec(self, name, *_):
+        if name == {module!r}:
+            signal.raise_signal(signal.SIGINT)
+sys.meta_path.insert(0, Interrupter())
+runpy.run_module("requorum", run_name="__main__")
+"""
+    done = subprocess.run([sys.executable, "-c", script], cwd=bundle.ROOT, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (2, "\nInterrupted.\n")
+
+
 def test_no_arguments_show_the_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main([]) == USAGE
     assert "requorum recover -i prod.yaml" in capsys.readouterr().err
@@ -88,7 +125,7 @@ def test_help_is_accepted_as_a_command(capsys: pytest.CaptureFixture[str]) -> No
     assert capsys.readouterr().out.startswith("usage: requorum abort")
 
 
-@pytest.mark.parametrize("name", cli.COMMANDS)
+@pytest.mark.parametrize("name", COMMANDS)
 def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture[str], name: str) -> None:
     with pytest.raises(SystemExit, match="0"):
         cli.main([name, "--help"])
@@ -97,7 +134,7 @@ def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture
     examples = [line for line in lines if line.startswith(f"  requorum {name} ")]
     assert examples
     for example in examples:
-        cli.build_parser().parse_args(shlex.split(example.partition(" -- ")[0].partition(" > ")[0], comments=True)[1:])
+        build_parser().parse_args(shlex.split(example.partition(" -- ")[0].partition(" > ")[0], comments=True)[1:])
 
 
 def test_the_version_needs_no_slow_import() -> None:

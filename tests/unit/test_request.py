@@ -5,7 +5,7 @@ from dataclasses import fields, replace
 
 import pytest
 
-from requorum import cli
+from requorum.cli.commands import build_parser
 from requorum.decisions import Decisions
 from requorum.options import DECISIONS, MODE_FLAGS, OPTIONS
 from requorum.request import COMMAND, UNDELETE_OPTIONS, Request, UndeleteRequest
@@ -40,4 +40,4 @@ def test_a_request_prints_a_command_that_the_parser_accepts() -> None:
     assert request.command("plan") == f"requorum plan -i {cluster} {work}"
     assert request.command("abort") == f"requorum abort -i {cluster} --lost b"
     assert replace(request, typed=()).command("checks") == f"pytest checks/ --inventory {cluster}"
-    assert cli.build_parser().parse_args(shlex.split(request.command("recovery"))[1:]).undelete == ["-odd prefix"]
+    assert build_parser().parse_args(shlex.split(request.command("recovery"))[1:]).undelete == ["-odd prefix"]
