@@ -6,6 +6,7 @@ from requorum.api import (
     ALWAYS,
     ANSWERS,
     CERTIFICATE_DAYS,
+    NO_CERTIFICATES,
     Cluster,
     Host,
     Role,
@@ -121,7 +122,7 @@ def test_certificates(host: Host) -> None:
     with postcondition("clients and peers trust the certificates today"):
         require(host.etcd.certificate_problems())
         if not host.facts.certificates.files:
-            skip("etcd's settings have no certificate files")
+            skip(NO_CERTIFICATES)
     with postcondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):
         require(host.etcd.check_certificate_expiry(CERTIFICATE_DAYS))
 

@@ -17,6 +17,7 @@ from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.health import (
     CERTIFICATE_DAYS,
+    NO_CERTIFICATES,
     boot_state_note,
     check_compatible,
     check_no_extra_initial_members,

@@ -19,6 +19,8 @@ from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 CERTIFICATE_DAYS = 30
+NO_CERTIFICATES = "etcd's settings have no certificate files"
+"""The reason to skip a check of certificates. Unlike other reasons, it leaves nothing unchecked."""
 
 _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""

@@ -13,6 +13,7 @@ import pytest
 
 from requorum.audit.journal.records import Mode
 from requorum.audit.plan_file import Basis
+from requorum.audit.text import plural
 from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.base_run import BaseRun
 from requorum.inventory import Inventory
@@ -90,6 +91,10 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
     @abstractmethod
     def procedures(self) -> Descriptions:
         """What the run does, in words."""
+
+    def describe_targets(self, hosts: set[str]) -> str:
+        """Return what a plan acts on, given the hosts of its changes."""
+        return plural(len(hosts), "host")
 
     @abstractmethod
     def members_table(self) -> str:

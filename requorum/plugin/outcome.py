@@ -18,6 +18,7 @@ from requorum.audit.journal.records import (
     StepEnded,
 )
 from requorum.audit.text import plural, title_of
+from requorum.diagnosis.health import NO_CERTIFICATES
 from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.base_run import BaseRun
 from requorum.plugin.cluster import cluster_of
@@ -222,8 +223,11 @@ def _unsuccessful(
 
 def _dry_run(run: BaseRun, total: Tally) -> str:
     """Return what a successful run that changes nothing has shown."""
+    incomplete = sum(reason != NO_CERTIFICATES for _, reason in total.skipped)
+    if run.mode == "checks" and incomplete:
+        return f"No check failed, but {incomplete} of {total.passed + len(total.skipped)} did not complete."
     if run.mode == "checks" and total.skipped:
-        return f"No check failed, but {len(total.skipped)} of {total.passed + len(total.skipped)} did not complete."
+        return "Every check that applies passed."
     if run.mode == "checks":
         return "Every check passed."
     if run.checks_readiness:
@@ -235,9 +239,9 @@ def _dry_run(run: BaseRun, total: Tally) -> str:
         return "No precondition failed, but not every step was evaluated."
     if run.mode == "preconditions":
         return "Every precondition is met now, or will be met by an earlier step."
-    hosts = {change.host for change in total.simulated}
+    targets = cluster_of(run).describe_targets({change.host for change in total.simulated})
     noun = cluster_of(run).procedures.leading.terms.noun
-    return f"A {noun} would apply {plural(len(total.simulated), 'change')} on {plural(len(hosts), 'host')}."
+    return f"A {noun} would apply {plural(len(total.simulated), 'change')} on {targets}."
 
 
 def _remarks(run: BaseRun) -> list[str]:

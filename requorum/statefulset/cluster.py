@@ -111,6 +111,9 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
     def targets(self, step: Step) -> Sequence[object]:
         return self.run.hosts(step.on) if self.procedures.leading.selects(step.when) else ()
 
+    def describe_targets(self, hosts: set[str]) -> str:
+        return "the StatefulSet and its members"
+
     def members_table(self) -> str:
         rows = []
         for name, replica in self.run.survey.replicas.items():

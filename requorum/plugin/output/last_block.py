@@ -163,7 +163,12 @@ def describe_failures(run: BaseRun, failed: Sequence[FailedStep], reason: str = 
     if codes := unique(problem.code for problem in (*problems, *others)):
         lines.append(labelled("details", f"  {invocation.subcommand(' '.join(['explain', *codes]))}"))
     texts = [("", advice), *((one.failure.host, text) for one in failed for text in one.failure.next_steps)]
-    texts += [("", text) for text in (refusal.advice if refusal else ())]
+    if refusal:
+        if run.mode == "checks":  # The check of the verdict has all of this advice as one remedy.
+            combined = "\n".join(refusal.advice)
+            texts = [(host, text) for host, text in texts if text != combined]
+            problems = [problem for problem in problems if problem.remedy != combined]
+        texts += [("", text) for text in refusal.advice]
     if steps := merge_advice(texts, [*problems, *blocking_problems(run)]):
         if run.mode == "recovery" and any(one.decisions for one in blocking_problems(run)):
             # The last advice has the command that continues. Any other is reduced to its flags.

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from requorum.api import NO_CERTIFICATES, check_verdict
 from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
@@ -24,9 +26,15 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.plugin import controller
+from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome
+from requorum.plugin.output.last_block import FailedStep, describe_failures
 from requorum.plugin.output.layout import flatten
+from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import StepContext, note, set_current_step
+from requorum.problems import Problem
+from requorum.request import Request
+from requorum.statefulset.cluster import StatefulSetCluster
 from tests.unit.builders import (
     data,
     emptied,
@@ -42,6 +50,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.statefulset.test_inventory import MINIMAL, read
 
 STEP = "test_step[etcd-0.example.com]"
 READY = "Every precondition that can be evaluated on a healthy cluster is met."
@@ -252,6 +261,31 @@ def test_skipped_checks_are_not_claimed_as_passed(tmp_path: Path, first: StepOut
     current.journal.add(StepEnded("test_20[a]", "a", "skipped", "the file is encrypted"))
     ended = outcome(current, current.diagnosis, stopped=False)
     assert (ended.exit, flatten(ended.answer)) == (code, f"{expected} Nothing was changed.")
+
+
+def test_a_check_that_does_not_apply_is_not_called_incomplete(tmp_path: Path) -> None:
+    current = replace(run(tmp_path, Verdict.HEALTHY), mode="checks")
+    current.journal.add(StepEnded("test_10[a]", "a", "passed", ""))
+    current.journal.add(StepEnded("test_18[a]", "a", "skipped", NO_CERTIFICATES))
+    assert outcome(current, current.diagnosis, stopped=False).answer.startswith("Every check that applies passed.")
+    current.journal.add(StepEnded("test_20[a]", "a", "skipped", "the file is encrypted"))
+    assert "1 of 3 did not complete" in outcome(current, current.diagnosis, stopped=False).answer
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_failed_check_prints_the_commands_of_a_refusal_once(tmp_path: Path, count: int) -> None:
+    problems = [Problem("data-left-behind", name(n), "It is empty.", "Run:\n  cp old new") for n in range(count)]
+    diagnosis = Diagnosis(Verdict.UNPROVEN, ()).refused(problems)
+    current = replace(run(tmp_path, Verdict.UNPROVEN), mode="checks", diagnosis=diagnosis)
+    [problem] = check_verdict(diagnosis, Verdict.HEALTHY)
+    failure = Failure("postcondition", "nothing changed", "control node", "healthy", (), (problem.remedy,), (problem,))
+    output = "\n".join(describe_failures(current, [FailedStep("The verdict is healthy", failure, "")]))
+    assert output.count("cp old new") == 1
+
+
+def test_the_plan_of_a_statefulset_counts_no_hosts(tmp_path: Path) -> None:
+    with closing(StatefulSetCluster.create_run("plan", Request(), read(MINIMAL), tmp_path)) as current:
+        assert cluster_of(current).describe_targets({"etcd-0", "etcd-1"}) == "the StatefulSet and its members"
 
 
 def test_steps_without_a_recorded_result_fail_the_run(tmp_path: Path) -> None:
