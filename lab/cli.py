@@ -196,6 +196,9 @@ def _compare(arguments: argparse.Namespace) -> None:
 
 
 def _check(arguments: argparse.Namespace) -> None:
+    if arguments.before_install:
+        requirements.require_possible()
+        return
     requirements.require()
     inotify.require(Spec().members)
     _print("a lab can run here")
@@ -326,7 +329,8 @@ def _parser() -> argparse.ArgumentParser:
         "--random", metavar="SEEDS", help="draw the cluster and its faults from seeds: 7, 1-60 or 3,10-12"
     )
     rehearsal.add_argument("--keep", action="store_true", help="with --random: stop at a failure and leave its lab up")
-    command("check", _check, "check whether a lab can run on this machine", takes_name=False)
+    check = command("check", _check, "check whether a lab can run on this machine", takes_name=False)
+    check.add_argument("--before-install", action="store_true", help="check only what no installation can change")
     command("install", _install, "install the Debian packages a lab needs", takes_name=False)
     return parser
 

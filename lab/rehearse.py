@@ -55,8 +55,7 @@ def reserved(wanted: Spec) -> Iterator[contextlib.ExitStack]:
     name = wanted.name
     wanted.validate()
     with _signals(_interrupt), contextlib.ExitStack() as locks:
-        if reason := requirements.impossible():
-            raise LabError(reason)
+        requirements.require_possible()
         if name not in state.all_names():  # otherwise removing the leftover lab frees enough
             inotify.require(wanted.etcd_hosts + wanted.masters)
         requirements.install()

@@ -32,6 +32,7 @@ PROGRAMS = {
     "cp": "coreutils",
 }
 KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
+SEE_EXAMPLE = "To see a recorded recovery, which needs neither root nor a lab, follow examples/README.md."
 
 
 def missing_packages() -> list[str]:
@@ -69,6 +70,17 @@ def missing() -> str | None:
     return impossible() or _describe_missing(missing_packages())
 
 
+def find_obstacle() -> str | None:
+    """Return why a lab could not run here even after `install`, or None."""
+    return impossible() if _can_install() else missing()
+
+
+def require_possible() -> None:
+    """Raise LabError, and point to the example, if a lab could not run here even after `install`."""
+    if obstacle := find_obstacle():
+        raise LabError(f"{obstacle}\n{SEE_EXAMPLE}")
+
+
 def require() -> None:
     """Raise LabError with the reason if a lab cannot run here."""
     reason = missing()
@@ -94,7 +106,7 @@ def install() -> list[str]:
         LabError: no lab can run here, there is no apt-get, or it failed.
     """
     packages = missing_packages()
-    reason = impossible() or (None if _can_install() else _describe_missing(packages))
+    reason = find_obstacle()
     if reason:
         raise LabError(reason)
     if packages:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import uuid
+from importlib.util import find_spec
 
 import pytest
 
@@ -22,6 +23,29 @@ os.environ.pop("PYTHONUNBUFFERED", None)
 # inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+_IS_PLAIN_PYTEST = pytest.StashKey[bool]()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionstart(session):
+    """Select the quick unit tests if neither a path nor a marker was given, and name a missing extra."""
+    config = session.config
+    if config.args_source is pytest.Config.ArgsSource.TESTPATHS and not config.option.markexpr:
+        config.stash[_IS_PLAIN_PYTEST] = True
+        config.args = ["tests/unit"]
+        config.option.markexpr = "quick"
+    # Many single files need no extra. The tier `pythons` runs without it.
+    has_whole_suite = any(os.path.normpath(path) in (".", "tests", "tests/unit") for path in config.args)
+    if has_whole_suite and not all(find_spec(module) for module in ("hypothesis", "ansible", "playwright")):
+        raise pytest.UsageError('The tests need the `dev` extra. Install it with: pip install ".[dev]"')
+
+
+def pytest_report_header(config):
+    if _IS_PLAIN_PYTEST in config.stash:
+        return "These are the quick unit tests, which rehearse no recovery. See docs/design/testing.md for the others."
+    return None
 
 
 @pytest.hookimpl(wrapper=True)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+from tests import needs
+
 RELEASES = ("ca055b3", "beb47358", "a9134f2f", "f2f98ca6", "644bc64f", "57391da8")
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = RELEASES
 PROJECT = Path(__file__).parents[1]
@@ -12,8 +14,10 @@ PROJECT = Path(__file__).parents[1]
 
 def check_out(commit: str, directory: Path, *paths: str) -> Path:
     """Unpack a release, or only these paths of it, into a new subdirectory of `directory`. Return that subdirectory."""
+    needs.require_program("git")
     archive = subprocess.run(["git", "archive", commit, *paths], cwd=PROJECT, capture_output=True, check=False)
-    assert archive.returncode == 0, f"This test needs a clone with the full history: {archive.stderr.decode()}"
+    if archive.returncode != 0:
+        needs.skip_outside_ci(f"needs a clone with the full history ({archive.stderr.decode().strip()})")
     checkout = directory / commit
     checkout.mkdir()
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive.stdout, check=True)

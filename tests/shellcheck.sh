@@ -3,6 +3,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+if ! command -v shellcheck > /dev/null || ! git rev-parse --git-dir > /dev/null; then
+    echo "The shell scripts were NOT checked. That needs ShellCheck, git and a clone." >&2
+    [ "${CI:-}" != true ] || exit 1
+    exit 0
+fi
+
 # These scripts are older than this check. Do not add to the list.
 unchecked=(
     bench/backup_floor.sh

@@ -150,6 +150,9 @@ class Controller(StepRunner):
         if may_change:
             locks.take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
+        if self._config.option.collectonly:
+            surveyed = "hosts" if run.inventory.kind == "hosts" else "pods"
+            self._write(f"With an inventory, --collect-only surveys the {surveyed} to choose the steps.")
         self.cluster.examine(self._console, may_change=may_change)
         self._show_survey()
         self._check_locks(may_change=may_change)

@@ -39,7 +39,11 @@ def pytest_configure(config: pytest.Config) -> None:
     """Check the command line and activate the plugin, or leave pytest as it is."""
     workerinput, asked = getattr(config, "workerinput", None), None
     if workerinput is None and not plan_simulation.is_child() and (where := options.place(config)) != "elsewhere":
-        asked = options.mode_of(config, where), *options.request_of(config)
+        mode = options.mode_of(config, where)
+        if config.option.collectonly and not config.option.inventory:
+            config.pluginmanager.import_plugin("requorum.plugin.listing")
+        else:
+            asked = mode, *options.request_of(config)
     with quick_imports():
         from requorum.plugin import activation, fixtures
 

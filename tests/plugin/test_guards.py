@@ -162,7 +162,7 @@ def test_the_informational_options_of_pytest_work(text: str, part: str, path: tu
 
 def test_collect_only_lists_the_steps_and_writes_nothing(inventory: str, tmp_path: Path) -> None:
     result = run(RUNBOOK, inventory, "--collect-only", f"--reports={tmp_path / 'reports'}")
-    result.assert_output(0, "<Function test_", "[bastion]>")
+    result.assert_output(0, "surveys the hosts", "<Function test_", "[bastion]>")
     assert not (tmp_path / "reports").exists()
 
 

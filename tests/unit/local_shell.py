@@ -10,12 +10,11 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-import pytest
-
 from requorum.etcd.config import env_file
 from requorum.facts.deployment import preamble
 from requorum.remote.channel import Sink
 from requorum.remote.script import exports
+from tests import needs
 
 
 @dataclass(frozen=True)
@@ -77,14 +76,12 @@ class LocalShell(StreamsByFetch):
 
 @cache
 def _hiding_processes() -> list[str]:
-    """Return the words that run a command in its own PID namespace. Skip the test if that takes root here."""
-    words = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"]
+    """Return the words that run a command in its own PID namespace. Skip the test if that is not allowed here."""
+    options = ["--mount", "--pid", "--fork", "--mount-proc"]
     if os.geteuid() != 0:
-        words.append("--map-current-user")
-        tried = subprocess.run([*words, "true"], capture_output=True, text=True, check=False)
-        if tried.returncode != 0:
-            pytest.skip(f"needs root or user namespaces: {tried.stderr.strip()}")
-    return words
+        options.append("--map-current-user")
+    needs.require_namespaces(*options)
+    return ["unshare", *options]
 
 
 def variables_of(text: str, path: str = env_file.PATH) -> dict[str, str]:

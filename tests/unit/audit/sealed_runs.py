@@ -13,6 +13,7 @@ from requorum.audit.integrity.seal import seal_of, write_seal
 from requorum.audit.integrity.sign import Signer, choose_signer
 from requorum.audit.journal.records import BackupVerified, Ended
 from requorum.audit.report.render import write_all
+from tests import needs
 from tests.unit.audit.journals import JournalWriter, Timed, recovery
 
 BACKUP = "backup/snap.db"
@@ -20,6 +21,7 @@ BACKUP = "backup/snap.db"
 
 def make_key(path: Path, passphrase: str = "", kind: str = "ed25519") -> Path:
     path.parent.mkdir(parents=True, exist_ok=True)
+    needs.require_program("ssh-keygen")
     subprocess.run(["ssh-keygen", "-q", "-t", kind, "-N", passphrase, "-f", path], check=True)
     return path
 

@@ -27,6 +27,7 @@ from requorum.procedures.restore.snapshots import search
 from requorum.procedures.restore.snapshots.source import Outcome, SnapshotSource
 from requorum.remote.redact import redact
 from requorum.request import Request
+from tests import needs
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
 from tests.unit.procedures.backup.test_catalog import inventory
 from tests.unit.procedures.restore.test_source import GOOD, TAKEN, WIDE, backup, flipped, write
@@ -67,6 +68,7 @@ def test_a_backup_is_decrypted_with_any_key_of_a_file(encrypted: Path, tmp_path:
 
 
 def test_a_lone_file_is_decrypted_with_an_ssh_key(tmp_path: Path) -> None:
+    needs.require_program("ssh-keygen")
     subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", key := tmp_path / "id"], check=True)
     for content in (GOOD, compress(GOOD[:999]) + compress(GOOD[999:])):
         file = write(tmp_path / STORED, encrypt(content, (tmp_path / "id.pub").read_text().strip()))

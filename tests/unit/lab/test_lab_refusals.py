@@ -26,7 +26,8 @@ def test_without_root_only_the_reason_is_printed(
     monkeypatch.setattr(requirements.os, "geteuid", lambda: 65534)
     monkeypatch.setattr(state, "locked", locked)
     assert cli.main(words) == 1
-    assert capsys.readouterr() == ("", f"{ROOT_ONLY}\n")
+    example = f"{requirements.SEE_EXAMPLE}\n" if words == ["rehearse"] else ""
+    assert capsys.readouterr() == ("", f"{ROOT_ONLY}\n{example}")
     assert list(tmp_path.iterdir()) == []
 
 

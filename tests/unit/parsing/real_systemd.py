@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-_MISSING = "These tests need systemd's tools, but not a running systemd. Run `python -m lab install`."
+from tests import needs
 
 
 @cache
@@ -24,7 +24,8 @@ def _library_path() -> Path:
         for pattern in ("lib*/systemd", "lib/*/systemd")
         for path in Path("/usr").glob(f"{pattern}/libsystemd-shared-*")
     ]
-    assert found, _MISSING
+    if not found:
+        needs.skip_outside_ci("needs the package systemd, but not a running systemd")
     return found[0]
 
 
@@ -73,6 +74,7 @@ def _array(strings: Sequence[str]) -> Any:
 
 def load_units(directory: Path, texts: Sequence[str]) -> list[tuple[dict[str, str], list[list[str]]]]:
     """Return the variables and the command lines of each service. No value may contain a line break."""
+    needs.require_program("systemd-analyze")
     if os.geteuid() != 0 and not Path("/run/systemd").is_dir():
         pytest.skip("needs root on a machine that does not run systemd: systemd-analyze creates /run/systemd")
     paths = [directory / f"sample{index}.service" for index in range(len(texts))]

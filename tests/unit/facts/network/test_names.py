@@ -19,6 +19,7 @@ from requorum.facts.network import ports
 from requorum.facts.network.addresses import parse_resolved, resolve_command
 from requorum.facts.shell import CTL
 from requorum.init.from_host import find_members
+from tests import needs
 from tests.unit import builders as b
 from tests.unit import kubeadm_manifest
 from tests.unit.etcd.test_quadlet import FOLDER, quadlet
@@ -78,6 +79,7 @@ def test_a_move_is_judged_by_the_containers_names() -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace needs root")
 def test_with_tls_etcdctl_keeps_the_name(tmp_path: Path) -> None:
+    needs.require_namespaces("--mount")
     before = Path("/etc/hosts").read_text()
     fake = stand_in(tmp_path, "etcdctl", 'echo "$1"; getent ahosts localhost | cut -d " " -f 1 | sort -u') / "etcdctl"
     found = output(CTL + "ctl version", etcd_client_urls="https://localhost:2379", etcdctl_path=str(fake))
