@@ -44,7 +44,7 @@ def test_plain_pytest_selects_the_quick_unit_tests() -> None:
 
 
 def test_one_line_names_the_missing_extra() -> None:
-    result = run_module("pytest", "-p", "no:hypothesispytest", setup="sys.modules['hypothesis'] = None")
+    result = run_module("pytest", "--collect-only", setup="sys.modules['playwright'] = None")
     assert result.returncode == pytest.ExitCode.USAGE_ERROR
     [line] = (result.stdout + result.stderr).strip().splitlines()
     assert line.endswith('pip install ".[dev]"')

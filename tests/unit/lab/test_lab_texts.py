@@ -232,7 +232,8 @@ def test_where_no_lab_can_run_nothing_is_installed(
     monkeypatch.setattr(requirements, "impossible", lambda: "The lab cannot run here: no namespaces.")
     monkeypatch.setattr(requirements, "run", refuse)
     assert cli.main(words) == 1
-    assert capsys.readouterr() == ("", "lab: The lab cannot run here: no namespaces.\n")
+    example = f"{requirements.SEE_EXAMPLE}\n" if words == ["rehearse"] else ""
+    assert capsys.readouterr() == ("", f"lab: The lab cannot run here: no namespaces.\n{example}")
     assert list(tmp_path.iterdir()) == []
 
 
