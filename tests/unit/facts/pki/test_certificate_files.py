@@ -46,7 +46,7 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
 def test_an_unreadable_key_is_named_with_its_owner_and_mode(tmp_path: Path) -> None:
     (key := tmp_path / "peer.key").touch(0o600)
     loop = certificates.COMMAND.partition("\nuser=")[2]
-    fakes = "systemctl() { echo User=etcd; }; runuser() { :; }"
+    fakes = "show_unit() { echo User=etcd; }; runuser() { :; }"
     script = f"{fakes}\nvariables=ETCD_PEER_KEY_FILE etcd_peer_key_file={key}\nuser={loop}"
     problem = certificates.parse(LocalShell().run(script, seconds=30).stdout).problems(HTTPS, NOW)[0]
     owner = f"owner {key.owner()}:{key.group()}"
@@ -62,7 +62,7 @@ def test_a_closed_directory_is_one_problem() -> None:
         (pki / "a.key").touch()
         settings = f"variables='ETCD_CERT_FILE ETCD_KEY_FILE' etcd_cert_file={pki}/a.crt etcd_key_file={pki}/a.key"
         loop = certificates.COMMAND.partition("\nuser=")[2]
-        output = LocalShell().run(f"systemctl() {{ echo User=nobody; }}\n{settings}\nuser={loop}", seconds=30).stdout
+        output = LocalShell().run(f"show_unit() {{ echo User=nobody; }}\n{settings}\nuser={loop}", seconds=30).stdout
     [problem] = certificates.parse(output).problems(conf(0), NOW)
     expected = f"etcd's user cannot enter {closed} (owner root:root, mode 700), so it cannot read pki/a.crt, pki/a.key."
     assert problem.summary == expected
