@@ -13,14 +13,18 @@ from requorum.statefulset.changes.base import ClusterChange
 @dataclass(frozen=True)
 class RememberSnapshot(ClusterChange):
     file: Path
-    snapshot: Path
+    snapshot: Path | None
+    """None if the revision is compacted. The change is still listed, so that an approved plan stays valid."""
 
     def describe(self) -> str:
-        return f"name the snapshot in {self.file.name} in the reports directory"
+        return f"name the snapshot in {self.file.name} in the reports directory, if it has the old keys"
 
-    def apply(self, session: Session) -> None:
+    def apply(self, session: Session) -> bool:
+        if self.snapshot is None:
+            return False
         with writing_locally(self.file.parent):
             self.file.write_text(f"{self.snapshot.relative_to(self.file.parent)}\n")
+        return True
 
 
 @dataclass(frozen=True)

@@ -112,9 +112,10 @@ class Undelete(BaseUndelete[StatefulSetRun]):
     def create_keys(self, member: str) -> list[Change]:
         """Write the missing keys. First tell a resumed run where they are, in case etcd compacts its history meanwhile."""
         changes: list[Change] = []
-        if not self._work.source:
+        if not self._request.backup:
             file = Path(self._work.resume_file)
-            changes.append(RememberSnapshot(CONTROL_NODE, self.run.survey.workload, file, self.run.snapshot_path))
+            snapshot = None if self._work.source else self.run.snapshot_path
+            changes.append(RememberSnapshot(CONTROL_NODE, self.run.survey.workload, file, snapshot))
         return [*changes, self._write(member, self._connect_under_lock)]
 
     def finish(self) -> list[Change]:

@@ -10,6 +10,7 @@ import pytest
 from requorum.client.base import Creation, Pair
 from requorum.client.transactions import HIDDEN_ERROR, encode_creation
 from requorum.problems import Problem
+from requorum.procedures.undelete.base import UndeletePlan
 from requorum.remote import RemoteError
 from requorum.request import Request, UndeleteRequest
 from requorum.statefulset.access.client import PodClient
@@ -63,6 +64,16 @@ def test_a_quorum_gets_only_the_missing_keys(examine):
     assert undelete.run.hosts(On.SERVING_SOURCE) == ("etcd-1",)
     assert undelete.run.hosts(On.REPLACED) == ()
     assert undelete.create_keys("etcd-1")[-1].pairs == [DELETED]
+
+
+def test_a_compaction_changes_neither_the_plan_nor_the_remembered_snapshot(examine):
+    undelete = examine(HEALTHY)
+    planned = undelete.create_keys("etcd-0")
+    undelete.run.diagnosis.plan(UndeletePlan).source = "the snapshot of an earlier run"
+    resumed = undelete.create_keys("etcd-0")
+    assert [change.describe() for change in resumed] == [change.describe() for change in planned]
+    assert planned[0].apply(undelete.run.session)
+    assert not resumed[0].apply(undelete.run.session)
 
 
 UNWRITABLE = {
