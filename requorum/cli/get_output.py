@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import shlex
 import sys
 from collections.abc import Iterator
 
@@ -13,9 +12,16 @@ from requorum.audit.stdout import write_bytes
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import USAGE_ERROR
 from requorum.parsing.utf8 import printable
+from requorum.salvage.advice import get_command, is_argument
 from requorum.salvage.reading.etcdctl_output import escape, for_terminal, write_count, write_json, write_simple
 from requorum.salvage.reading.manifests import EncryptedError, NoObjectError, UnknownKindError, make_manifest
 from requorum.salvage.reading.selection import Selection
+
+_PUT_BACK = (
+    "You can also put it back into its own cluster, but only if the encryption keys have not changed since. "
+    "A value that the API server cannot decrypt makes listing its kind fail. Set ENDPOINT to a client URL of etcd, "
+    "and export ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY. This prints OK, or does nothing if the key exists:"
+)
 
 
 def print_keys(found: Selection, args: argparse.Namespace) -> int:
@@ -69,7 +75,7 @@ def _print_manifests(found: Selection, args: argparse.Namespace) -> int:
                 left_out += 1
                 if type(error) not in reasons:
                     reasons.add(type(error))
-                    _explain(error, pair.key, args)
+                    _explain(error, pair.key, args, is_damaged=bool(found.source.damage))
                 continue
             if manifest.owners:
                 owners = printable(", ".join(manifest.owners))
@@ -84,7 +90,7 @@ def _print_manifests(found: Selection, args: argparse.Namespace) -> int:
     return FAILED if left_out else 0
 
 
-def _explain(error: Exception, key: bytes, args: argparse.Namespace) -> None:
+def _explain(error: Exception, key: bytes, args: argparse.Namespace, *, is_damaged: bool) -> None:
     if isinstance(error, UnknownKindError):
         warn("FAILED", f"{escape(key)} has the kind {printable(str(error))}, whose protobuf Requorum does not decode.")
         warn(
@@ -93,7 +99,10 @@ def _explain(error: Exception, key: bytes, args: argparse.Namespace) -> None:
         )
     elif isinstance(error, EncryptedError):
         warn("FAILED", f"{escape(key)} is encrypted. Only an API server with the same encryption keys can read it.")
-        warn("next", "Bring the key back into the cluster with `recover --undelete`; see docs/guides/salvage.md.")
+        advice = ["To read it, restore this data in a spare cluster that has those keys."]
+        if is_argument(key) and not is_damaged:
+            advice += [_PUT_BACK, f"  {_put_back_command(key, args)}"]
+        warn("next", "\n".join(advice))
     else:
         warn("FAILED", f"{escape(key)} is not a readable Kubernetes object.")
         warn("next", f"This prints its exact bytes:\n  {_raw_command(key, args)}")
@@ -103,8 +112,11 @@ def _raw_command(key: bytes, args: argparse.Namespace) -> str:
     options = ["-w", "raw", *(f"--identity={path}" for path in args.identity or ())]
     if args.rev:
         options += ["--rev", str(args.rev)]
-    operands = [str(args.path), os.fsdecode(key)]
-    words = [*operands, *options]
-    if any(operand.startswith("-") for operand in operands):
-        words = [*options, "--", *operands]
-    return printable(invocation.subcommand(shlex.join(["get", *words])))
+    return get_command(args.path, key, options)
+
+
+def _put_back_command(key: bytes, args: argparse.Namespace) -> str:
+    etcdctl = 'ETCDCTL_API=3 etcdctl --endpoints="${ENDPOINT:?}"'
+    name = invocation.join(["--", os.fsdecode(key)])
+    is_missing = f'existing=$({etcdctl} get --keys-only {name}) && test -z "$existing"'
+    return f"{is_missing} && {_raw_command(key, args)} | {etcdctl} put {name}"

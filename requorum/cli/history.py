@@ -99,7 +99,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.remote import RemoteError
     from requorum.salvage.advice import RECOVERY
     from requorum.salvage.choice import choose_history
-    from requorum.salvage.inputs import open_inputs
+    from requorum.salvage.inputs import describe_unopened, open_inputs
 
     snapshot = str(args.restore or "")
     invocation.remember(replace(invocation.current(), restore=snapshot, identities=tuple(map(str, identities))))
@@ -115,7 +115,8 @@ def run(args: argparse.Namespace) -> int:
                     choice = choose_history(inputs, "", None)
                     advice = advice_for(args.paths, _unused_name(), identities, preferred=choice.preferred)
                     history = read_local_history(choice.inputs, advice)
-                    history = replace(history, skipped=[*history.skipped, *choice.left_out, *choice.notes])
+                    skipped = [*describe_unopened(inputs), *history.skipped, *choice.left_out, *choice.notes]
+                    history = replace(history, skipped=skipped)
     except SnapshotError as error:
         refuse(args.document, _NOT_SHOWN, [error.problem])
         return USAGE_ERROR

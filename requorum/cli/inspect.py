@@ -63,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Document]:
-    from requorum.salvage.inputs import open_inputs
+    from requorum.salvage.inputs import describe_unopened, open_inputs
     from requorum.salvage.inspection import output
     from requorum.salvage.inspection.comparison import compare
     from requorum.salvage.inspection.histories import Histories
@@ -81,16 +81,19 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
             sentences, rescue = predict_rescue(comparison.choices[0].inputs, is_asked=is_asked)
         advice, commands = output.advise(found, comparison, list(map(str, identities)), can_rescue=bool(rescue))
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]
-        rows.append(("warning", output.warn_of_divergence(found)))
+        warning = output.warn_of_divergence(found)
+        rows.append(("warning", warning))
         rows += [("next", advice), ("", [f"  {one}" for one in commands])]
         if not comparison.needs_choice:
             for step in output.advise_on_quota(found, comparison):
                 rows += [("", step.text), ("", [f"  {command}" for command in step.commands])]
                 commands += step.commands
         return output.describe(found, comparison, rows), {
-            "class": "damaged" if any(one.damage for one in found) else "intact",
+            "class": "damaged" if output.has_damage(found) else "intact",
             "message": output.conclude(found),
             "next": commands,
+            "warnings": [warning] if warning else [],
+            "unopened": describe_unopened(sources),
             "inputs": list(map(output.as_json, found)),
             "rescue": rescue,
             "shared_history": comparison.is_shared,

@@ -78,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
     from requorum.plugin import signals
     from requorum.remote import RemoteError, temp_directory
     from requorum.salvage.choice import choose_history
-    from requorum.salvage.inputs import open_inputs
+    from requorum.salvage.inputs import describe_unopened, open_inputs
     from requorum.salvage.last_resort import list_uncertain, summarize
     from requorum.salvage.local_etcd import find_etcd
     from requorum.salvage.output import OutputError, check_output, listing_beside, write_output
@@ -95,11 +95,13 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error(f"--etcd: {args.etcd!r} is not an etcd program that runs on this machine.")
     version = etcd.version if etcd else ""
     has_begun = False
+    unopened: list[str] = []
     try:
         check_output(args.output)
         with ProgressDisplay(sys.stderr).running(), ExitStack() as cleanup:
             inputs = cleanup.enter_context(open_inputs(args.paths, identities))
             check_output(args.output, inputs)
+            unopened = describe_unopened(inputs)
             labels = [one.label for one in inputs]
             if args.prefer and args.prefer not in labels:
                 args.parser.error(f"--prefer: expected one of {invocation.join(labels)}, found {args.prefer!r}.")
@@ -107,9 +109,12 @@ def run(args: argparse.Namespace) -> int:
             command_for = partial(advice.keeping, revision=RESCUE if args.rescue else args.to_revision)
             choice = choose_history(inputs, args.prefer, command_for)
             sources = cleanup.enter_context(open_sources(choice.inputs, advice, version, args.prefer))
-            made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue)
+            losses = []
+            if unopened and not any(source.wal_dir for source in choice.inputs):  # WALs show what the last write was.
+                losses.append("The damaged files that were left out may have newer data.")
+            made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue, losses=losses)
             chosen = replace(made.chosen, losses=(*made.chosen.losses, *choice.left_out))
-            notes = [*describe_inputs(inputs, sources), *choice.notes]
+            notes = [*unopened, *describe_inputs(inputs, sources), *choice.notes]
             listing = None
             if chosen.rescue and summarize(chosen.rescue).has_list:
                 listing = cleanup.enter_context(listing_beside(args.output, list_uncertain(chosen.rescue)))
@@ -119,6 +124,8 @@ def run(args: argparse.Namespace) -> int:
         sys.stderr.write(f"ERROR: {error}\n       Name another file with `-o`. {_UNWRITTEN}\n")
         return FAILED if has_begun else USAGE_ERROR
     except SnapshotError as error:
+        for text in unopened:
+            warn("warning", text)
         refuse(args.document, _UNWRITTEN, [error.problem])
         return REFUSED if has_begun else USAGE_ERROR
     except RemoteError as error:
@@ -140,7 +147,7 @@ def advice_for(
 
     keys = identity_arguments(identities)
     options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
-    return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *options])
+    return PathAdvice([*map(_word, paths), "-o", _word(output), *keys, *options], paths, identities)
 
 
 def refuse(document: Document, headline: str, problems: Sequence[Problem]) -> None:

@@ -2,14 +2,30 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from requorum import invocation
 from requorum.decisions import Decisions
 from requorum.etcd.snapshot import RESCUE
-from requorum.request import UndeleteRequest
+from requorum.request import UndeleteRequest, identity_arguments
+
+
+def is_argument(key: bytes) -> bool:
+    """Return whether a printed command can name a key. A shell drops NULs, and the last newline of a substitution."""
+    return b"\0" not in key and not key.endswith(b"\n")
+
+
+def get_command(path: Path, key: bytes, options: Sequence[str]) -> str:
+    """Return a `requorum get` command."""
+    operands = [str(path), os.fsdecode(key)]
+    words = [*operands, *options]
+    if any(operand.startswith("-") for operand in operands):
+        words = [*options, "--", *operands]
+    return invocation.subcommand(invocation.join(["get", *words]))
 
 
 class Advice:
@@ -19,6 +35,8 @@ class Advice:
     alternatives = "choose an earlier revision with `--to-revision`, or restore a snapshot with `--restore` alone."
     """What remains if a replay fails."""
     safeguard = "The current data is backed up first."
+    selecting = "with `--restore`"
+    """Completes "name a snapshot", if that snapshot is to select one of several histories."""
 
     def command(self, revision: int | str | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
         """Return the command that leads to a revision, or to `RESCUE`. `restore` is as in `invocation.command`."""
@@ -28,6 +46,10 @@ class Advice:
     def keeping(self, member: str, revision: int | str | None) -> str:
         return invocation.command("recovery", adding=Decisions(survivor=member))
 
+    def reading(self, files: Sequence[str], key: bytes, revision: int, *, is_prefix: bool) -> str:
+        """Return the command that reads a key, or lists a prefix, from these files; empty if there is none."""
+        return ""
+
 
 class PathAdvice(Advice):
     """Advice for a salvage of local files. Every command repeats `arguments`."""
@@ -36,9 +58,12 @@ class PathAdvice(Advice):
     without_data = "Add the path of another member's data directory, or of a snapshot or backup."
     alternatives = "name the cluster's own etcd with `--etcd`, or choose an earlier revision with `--to-revision`."
     safeguard = "The given files are not changed."
+    selecting = "as the only path"
 
-    def __init__(self, arguments: Sequence[str]) -> None:
+    def __init__(self, arguments: Sequence[str], paths: Sequence[Path] = (), identities: Sequence[Path] = ()) -> None:
         self._arguments = arguments
+        self._paths = paths
+        self._identities = identities
 
     def command(self, revision: int | str | None, restore: str | None = None, *, accept_loss: bool = False) -> str:
         """Return the command that leads to a revision. Every base is among the paths, so `restore` is not needed."""
@@ -48,6 +73,15 @@ class PathAdvice(Advice):
 
     def keeping(self, member: str, revision: int | str | None) -> str:
         return f"{self.command(revision)} {shlex.quote(f'--prefer={member}')}"
+
+    def reading(self, files: Sequence[str], key: bytes, revision: int, *, is_prefix: bool) -> str:
+        paths = self._paths
+        if len(paths) > 1:  # `get` takes one path, which must have all of the files.
+            paths = [path for path in paths if all(Path(file).is_relative_to(path) for file in files)]
+        if not paths or not is_argument(key):
+            return ""
+        options = ["--prefix", "--keys-only"] if is_prefix else []
+        return get_command(paths[0], key, [*options, "--rev", str(revision), *identity_arguments(self._identities)])
 
 
 class UndeleteAdvice(Advice):

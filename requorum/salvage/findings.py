@@ -65,15 +65,22 @@ def describe_losses(
     elif not memberships:
         yield f"The list of members is lost, so another member may have writes after revision {last}."
     elif shortage := _describe_too_few_wals(memberships, own):
-        yield f"{shortage} can be read to the end, so an unknown number of writes after revision {last} may be lost."
+        yield f"{shortage}, so an unknown number of writes after revision {last} may be lost."
 
 
 def _describe_too_few_wals(memberships: Sequence[Voters], own: Sequence[Base]) -> str:
     """Return how many voters have a complete WAL, if the others are a quorum. Otherwise return an empty string."""
     for voters in memberships:
         complete = sum(_is_complete(wal, own) for wal in voters.wals)
-        if voters.count - complete >= quorum_of(voters.count):
-            return f"Only {complete} of {voters.count} WALs" if complete else "No WAL"
+        if voters.count - complete < quorum_of(voters.count):
+            continue
+        subject = f"Only {complete} of {voters.count} WALs" if complete else "No voter's WAL"
+        if len(voters.wals) == voters.count:
+            return f"{subject} can be read to the end"
+        verb = "are" if complete > 1 else "is"
+        if len(voters.wals) == complete:
+            return f"{subject} {verb} available"
+        return f"{subject} {verb} both available and complete"
     return ""
 
 
@@ -116,10 +123,10 @@ def describe_unread(sources: Sequence[str]) -> list[str]:
     ]
 
 
-def describe_ambiguity(revision: int) -> str:
+def describe_ambiguity(revision: int, advice: Advice = RECOVERY) -> str:
     return (
         f"This is revision {revision} of the present cluster. The data from before its restore may have a different "
-        f"revision {revision}. To select that one, add `--restore` with an earlier snapshot of that data."
+        f"revision {revision}. To select that one, name an earlier snapshot of that data {advice.selecting}."
     )
 
 
@@ -163,7 +170,7 @@ def offer(
         if selector is None:
             text.append(
                 f"The old data in {files} has {_span('revision', 'revisions', first, last)}, but a newer history has "
-                f"revision {nearest} too. To select the old data, name a snapshot of it with `--restore`."
+                f"revision {nearest} too. To select the old data, name a snapshot of it {advice.selecting}."
             )
             continue
         restore = None if reach.base is given else "" if reach.is_current else selector or reach.base.source

@@ -136,6 +136,8 @@ class Search:
     """Returns a new path in a private directory."""
     stamps: dict[Path, Stamp] = field(default_factory=dict)
     left_out: list[str] = field(default_factory=list)
+    unopened: list[Problem] = field(default_factory=list)
+    """The damage of each archive or backup that the search came across and could not open."""
     _unpacked: dict[Path, list[File]] = field(default_factory=dict)
     _entries: int = 0
 
@@ -169,21 +171,41 @@ class Search:
                 yield from self._walk(path / name, (*above, real))
 
     def _open_all(self, files: list[File], usage: Usage | None, depth: int, named: Path) -> Iterator[File]:
-        manifests = {one.place.parent: one for one in files if one.place.name == MANIFEST}
-        hashes = {folder / SNAPSHOT: _listed_hash(one) for folder, one in manifests.items()}
+        hashes: dict[Path, str] = {}
+        unverifiable = set()
+        for manifest in (file for file in files if file.place.name == MANIFEST):
+            snapshot = manifest.place.with_name(SNAPSHOT)
+            try:
+                hashes[snapshot] = _listed_hash(manifest)
+            except SnapshotError as error:
+                self._pass_over(error)
+                unverifiable.add(snapshot)
         for one in files:
-            expected = hashes.pop(one.place.parent / one.place.name.removesuffix(ENCRYPTED), "")
+            place = one.place.parent / one.place.name.removesuffix(ENCRYPTED)
+            if place in unverifiable:
+                continue
+            expected = hashes.pop(place, "")
             file = replace(one, is_backup=True) if expected else one
             try:
                 for plain in self._open(file, usage or Usage(), depth, is_named=file.place == named):
                     if expected:
                         _require_listed(plain, expected)
                     yield plain
-            except SnapshotError:  # an unfinished copy is the better explanation
-                require_idle(file.origin, self.stamps[file.origin])
-                raise
-        if missing := [place for place, expected in hashes.items() if expected]:
-            raise refusal("snapshot-damaged", f"{missing[0]} is missing from its backup.", "Use another backup.")
+            except SnapshotError as error:
+                require_idle(file.origin, self.stamps[file.origin])  # An unfinished copy is the better explanation.
+                if file.place == named or file.is_of_member:
+                    raise
+                self._pass_over(error)
+        for place, expected in hashes.items():
+            if expected:
+                summary = f"{place} is missing from its backup."
+                self._pass_over(refusal("snapshot-damaged", summary, "Use another backup."))
+
+    def _pass_over(self, error: SnapshotError) -> None:
+        """Record damage, so that it does not hide the other files. Any other error can be corrected, and is raised."""
+        if error.problem.code != "snapshot-damaged":
+            raise error
+        self.unopened.append(error.problem)
 
     def _open(self, file: File, usage: Usage, depth: int, *, is_named: bool) -> list[File]:
         label, is_expected = printable(str(file.place)), is_named or file.has_data_name

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -15,8 +15,10 @@ from typing import Literal
 
 from requorum.backups.database_file import FileImage, has_checksum
 from requorum.backups.plain_copy import reading
+from requorum.backups.snapshot_file import SnapshotError
 from requorum.parsing.backup_names import MANIFEST
 from requorum.parsing.utf8 import printable
+from requorum.problems import Problem
 from requorum.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
 
 Kind = Literal["member", "database", "snapshot", "backup"]
@@ -45,6 +47,8 @@ class Input:
     stamps: dict[Path, Stamp] = field(default_factory=dict, compare=False, repr=False)
     is_before_restore: bool = False
     """Another input continues its writes, in a cluster that was restored since."""
+    unopened: tuple[Problem, ...] = field(default=(), compare=False)
+    """The damage of the archives and backups that were found with it, and could not be opened."""
 
     @property
     def modified(self) -> int:
@@ -70,6 +74,12 @@ def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Itera
         except OSError as error:
             raise _no_space(error.strerror) from None
         yield inputs
+
+
+def describe_unopened(inputs: Iterable[Input]) -> list[str]:
+    """Return a text for each archive or backup that was too damaged to become an input."""
+    summaries = dict.fromkeys(problem.summary for source in inputs for problem in source.unopened)
+    return [f"{summary} Its data was left out." for summary in summaries]
 
 
 def _make_directory(cleanup: ExitStack) -> Path:
@@ -131,8 +141,11 @@ def _find(given: Path, search: Search) -> list[File]:
         if not given.exists() and not given.is_symlink():
             raise refusal("snapshot-not-found", f"{given} does not exist on this machine.")
         starts, known = _widen(given), len(search.left_out)
+    known_damage = len(search.unopened)
     if files := [file for start in starts for file in search.find(start, given)]:
         return files
+    if damage := search.unopened[known_damage:]:
+        raise SnapshotError(damage[0])
     reasons = search.left_out[known:][:_MAX_REASONS]
     if given.is_dir() or not reasons:
         reasons.insert(0, f"{given} contains no etcd database, snapshot or WAL.")
@@ -216,6 +229,7 @@ def _as_input(group: _Group, search: Search) -> Input:
         place=place,
         folders={"wal" if one.is_segment else "snap": printable(str(one.place.parent)) for one in files},
         stamps={path: search.stamps[path] for path in watched if path in search.stamps},
+        unopened=tuple(search.unopened),
     )
 
 

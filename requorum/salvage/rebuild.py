@@ -63,11 +63,16 @@ def rebuild(
     decided: Decisions,
     *,
     rescue: bool,
+    losses: Sequence[str] = (),
 ) -> Rebuilt:
-    """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError."""
+    """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError.
+
+    Args:
+        losses: What the result may lack for reasons that `sources` does not know.
+    """
     chosen = sources.rescue() if rescue else sources.choose(target)
     while True:
-        chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen)))
+        chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen), *losses))
         needed = decisions_for(chosen)
         if (decided | needed) != decided:
             raise _undecided(chosen, decided, f"{advice.command(RESCUE if rescue else target)} {needed}")

@@ -290,7 +290,7 @@ class Sources:
             return self._replay(reach, reach.timeline.last_revision, log)
         chosen = self._replay(reach, target, log)
         if self._may_be_ambiguous(reach, target, log):
-            return replace(chosen, notes=(*chosen.notes, findings.describe_ambiguity(target)))
+            return replace(chosen, notes=(*chosen.notes, findings.describe_ambiguity(target, self._advice)))
         return chosen
 
     def choose_other(self, failed: Replay, target: int | None, error: SnapshotError) -> Replay:

@@ -212,7 +212,7 @@ def test_one_of_three_members_may_lack_writes(home: Home) -> None:
         shutil.copytree(cluster.folder / "m0", cluster.folder / "again")
         for one in cluster.folder.rglob("*"):
             os.chown(one, NOBODY, NOBODY)
-        assert "Only 1 of 3 WALs" in home.run("salvage three/m0 three/again -o 3.db")["message"]
+        assert "Only 1 of 3 WALs is available" in home.run("salvage three/m0 three/again -o 3.db")["message"]
         assert "another cluster" in home.run("salvage three old.db -o 3.db")["message"]
         assert home.run("salvage three -o 3.db --etcd ./etcd")["keys"] == 1
 

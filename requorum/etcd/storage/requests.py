@@ -105,6 +105,11 @@ class Auth:
     body: bytes = field(default=b"", repr=False, compare=False)
     """The encoded request. It may contain a password."""
 
+    @property
+    def is_change(self) -> bool:
+        """Whether it can change anything. etcd also writes logins, and reads of users and roles, to the WAL."""
+        return not self.what.endswith(("authenticate", "status", "get", "list"))
+
 
 @dataclass(frozen=True, slots=True)
 class Sender:

@@ -102,10 +102,7 @@ def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable
             unread = unread or f"WAL entry {entry.index}: {error}"
             kinds["unreadable entry"] += 1
             continue
-        if isinstance(request, Auth) and request.what in ("auth enable", "auth disable"):
-            kinds[request.what] += 1
-        else:
-            kinds[_LABELS.get(type(request), "entry without keys")] += 1
+        kinds[_label_of(request)] += 1
         for name in _written_keys(request):
             if len(named) < SHOWN:
                 named[name] = None
@@ -119,6 +116,17 @@ def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable
         changes=tuple(change for change in changes if change.index > above),
         unread=unread,
     )
+
+
+def _label_of(request: Request) -> str:
+    if isinstance(request, Auth):
+        if request.what in ("auth enable", "auth disable"):
+            return request.what
+        if request.what == "authenticate":
+            return "login"
+        if not request.is_change:
+            return "read of authentication settings"
+    return _LABELS.get(type(request), "entry without keys")
 
 
 def _written_keys(request: Request | Operation) -> Iterable[str]:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "
-    "If you have one, name it with `--restore SNAPSHOT`."
+    "If you have one, name it {}."
 )
 _NEEDS_BACKUP = "To return to the same revision again, first run `requorum backup`. Then repeat this command."
 _OLDER = "To look further back, name an older snapshot {}."
@@ -38,7 +38,7 @@ def describe_history(
     shown = _with_suspects(found[:limit])
     blocks = [*map(_range, reaches), *(_deletion(*one, repeated, advice) for one in shown)]
     if not any(one.is_current for one in reaches):
-        blocks.append(labelled("warning", _NO_PRESENT))
+        blocks.append(labelled("warning", _NO_PRESENT.format(advice.naming)))
     if not found:
         which = f" with the prefix {quote_key(prefix)}" if prefix else ""
         blocks.append(labelled("deleted", f"No key{which} was deleted in these revisions."))
@@ -48,6 +48,8 @@ def describe_history(
         notes = [f"Returning to a revision undoes every later write, to any key. {advice.safeguard}"]
         if any(_undelete_command(*one, advice) for one in found[:limit]):
             notes.insert(0, "An undelete writes only the missing keys, while the cluster keeps serving.")
+        if any(_get_command(*one, advice) for one in found[:limit]):
+            notes.insert(0, "`get` needs no restore. It prints the old values, unless you give `--keys-only`.")
         if len(found) > limit:
             notes.append(f"This shows {limit} of {len(found)} deletions. Use `--prefix` or `--limit` to see others.")
         blocks.append(labelled("note", *notes))
@@ -79,6 +81,7 @@ def history_fields(
             "prefix": group.common_prefix.decode(errors="backslashreplace"),
             "by_lease": group.by_lease,
             "undelete_command": _undelete_command(group, reach, restore, advice),
+            "get_command": _get_command(group, reach, restore, advice),
             "command": _undo_command(group, reach, restore, repeated, advice),
             "possibly_related_keys": len(_keys_of(suspects)),
             "wider_undelete_command": _undelete_command(group, reach, restore, advice, suspects) if suspects else "",
@@ -128,6 +131,16 @@ def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repea
             return ""
         restore = restore or reach.base.source
     return advice.command(group.before, restore or None, accept_loss=True)
+
+
+def _get_command(group: DeletionGroup, reach: Reach, restore: str | None, advice: Advice) -> str:
+    """Return the command that reads the keys from local files, if the revision alone selects their history."""
+    if restore != "" or group.before not in reach.timeline:
+        return ""
+    files = [reach.base.source] if reach.base.source else []
+    if group.before > reach.timeline.base_revision:
+        files += [label for label, _ in reach.entries.parts]
+    return advice.reading(files, group.common_prefix, group.before, is_prefix=group.count > 1)
 
 
 def _undelete_command(
@@ -218,10 +231,12 @@ def _deletion(
     if restore is None:
         text = (
             f"A newer history has revision {group.before} too, so the number alone would restore other data. "
-            f"Run this command again with `--restore SNAPSHOT`, and name a snapshot from revision {group.before} "
-            "or earlier that belongs only to the old data."
+            f"Run this command again, and name a snapshot {advice.selecting}. It must be from revision {group.before} "
+            "or earlier, and belong only to the old data."
         )
         return f"{line}\n{labelled('undo', text)}"
+    if get := _get_command(group, reach, restore, advice):
+        line += f"\n{labelled('read', f'  {get}')}"
     if undelete := _undelete_command(group, reach, restore, advice):
         line += f"\n{labelled('undelete', f'  {undelete}', *_undelete_notes(group, reach))}"
     if suspects:

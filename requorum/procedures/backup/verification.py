@@ -128,6 +128,8 @@ def verify_file(path: Path, identities: Sequence[Path], inventory: Inventory | N
     inspect = ("next", invocation.subcommand(f"inspect {shlex.quote(str(path))}"))
     try:
         with open_inputs([path], identities) as (one, *others):
+            if one.unopened:
+                raise SnapshotError(one.unopened[0])
             if others or one.database is None:
                 return Status.UNUSABLE, [inspect, (Status.UNUSABLE.name, f"{path} is not a single snapshot.")]
             try:

@@ -17,6 +17,7 @@ from requorum.etcd.storage.usage import Consumer
 from requorum.parsing.urls import without_credentials
 from requorum.parsing.utf8 import printable
 from requorum.request import identity_arguments
+from requorum.salvage.inputs import describe_unopened
 from requorum.salvage.inspection.comparison import Comparison
 from requorum.salvage.inspection.member import Inspection
 from requorum.salvage.inspection.space import align, escape_key, list_keys, list_prefixes
@@ -49,7 +50,8 @@ def describe(inputs: Sequence[Inspection], comparison: Comparison, advice: Seque
     for one in inputs:
         where = f"{one.source.label}: " if len(inputs) > 1 else ""
         rows += [("note", where + text) for text in one.notes] + [("damage", where + text) for text in one.damage]
-    rows += [("DAMAGED" if any(one.damage for one in inputs) else "INTACT", conclude(inputs)), *advice]
+    rows += [("damage", text) for text in describe_unopened(one.source for one in inputs)]
+    rows += [("DAMAGED" if has_damage(inputs) else "INTACT", conclude(inputs)), *advice]
     return lay_out(rows)
 
 
@@ -65,10 +67,16 @@ def lay_out(rows: Iterable[Row]) -> str:
     return "\n".join(output)
 
 
+def has_damage(inputs: Sequence[Inspection]) -> bool:
+    return any(inspection.damage or inspection.source.unopened for inspection in inputs)
+
+
 def conclude(inputs: Sequence[Inspection]) -> str:
     if damaged := sum(bool(one.damage) for one in inputs):
         where = f" in {damaged} of {len(inputs)} inputs" if len(inputs) > 1 else ""
         return f"Damage was found{where}. Nothing was changed."
+    if has_damage(inputs):
+        return "Damage was found only in what was left out. Nothing was changed."
     if all(one.database.has_checksum for one in inputs):
         return "Every record is readable, and the checksum matches."
     return "Every record is readable. A member's database has no checksum, so a damaged value may go unnoticed."
@@ -99,10 +107,13 @@ def advise(
         return text, [salvage("OTHER_COPY")]
     if any(one.damage for one in inputs):
         return "Make a snapshot of what is readable. Add any other copies that you have:", [salvage()]
-    if _alarms(_choose_shown(inputs, comparison)):
+    if alarms := _alarms(_choose_shown(inputs, comparison)):
+        repair = "restart its members one at a time with a larger `quota-backend-bytes`"
+        if "CORRUPT" in alarms:
+            repair = "replace the member whose data differs"
         text = (
-            "The alarm makes etcd refuse writes, and a restore keeps it. If the cluster still exists, repair it with "
-            f"`{invocation.subcommand('recover')}`. Otherwise, make a snapshot without the alarm:"
+            f"The alarm makes etcd refuse writes, and a restore keeps it. If the cluster still has quorum, {repair}, "
+            "and then run `etcdctl alarm disarm`. Otherwise, make a snapshot without the alarm:"
         )
         return text, [salvage()]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:

@@ -22,7 +22,7 @@ from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.salvage.advice import PathAdvice
 from requorum.salvage.choice import Choice, describe_input
 from requorum.salvage.input_files import refusal
-from requorum.salvage.inputs import Input, open_inputs
+from requorum.salvage.inputs import Input, describe_unopened, open_inputs
 from requorum.salvage.inspection.comparison import compare
 from requorum.salvage.inspection.histories import Histories, History
 from requorum.salvage.inspection.member import Inspection, inspect_input
@@ -80,6 +80,7 @@ def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
             inputs=choice.inputs,
             advice=_advice_for(path, choice.preferred),
             commit=commit,
+            damage=describe_unopened(inputs),
             notes=[*choice.left_out, *choice.notes],
         )
         for other in history.left_out:

@@ -26,8 +26,6 @@ from requorum.etcd.storage.requests import (
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.salvage.rescue.records import fingerprint, unpack
 
-_AUTH_READS = ("authenticate", "status", "get", "list")
-
 
 class Outline:
     """What must be known of a stretch before it is applied. Raises DataError for an unknown request."""
@@ -51,7 +49,7 @@ class Outline:
                     self._add(entry.index, read_request(entry.data))
 
     def _add(self, index: int, request: Request) -> None:
-        if isinstance(request, SetAlarm) or (isinstance(request, Auth) and not request.what.endswith(_AUTH_READS)):
+        if isinstance(request, SetAlarm) or (isinstance(request, Auth) and request.is_change):
             self.rules.append((index, request))
         elif isinstance(request, Grant):
             self.granted.add(request.lease)

@@ -164,3 +164,8 @@ def test_etcdctl_output_is_parsed() -> None:
     for wrong in ("", "[]", "{}", '{"header": {"revision": 1}, "kvs": [{}]}', '{"header": {"revision": 1}, "kvs": 3}'):
         with pytest.raises(ValueError, match="expected keys in JSON"):
             parse_keys(wrong)
+
+
+def test_logins_and_reads_are_not_changes_of_users() -> None:
+    tail = read_tail(entries(*(request(field, b"") for field in (1012, 1013, 1106, 1100))), 0, 4, [])
+    assert dict(tail.kinds) == {"login": 1, "read of authentication settings": 2, "change of users or roles": 1}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -29,7 +30,7 @@ def test_an_alarm_is_cleared_in_the_snapshot_only(tmp_path: Path, monkeypatch: p
 @pytest.mark.parametrize("copies", [1, 2])
 @pytest.mark.parametrize("alarm", [NOSPACE, CORRUPT])
 def test_inspect_warns_of_divergence_only_for_the_corrupt_alarm(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], alarm: int, copies: int
+    tmp_path: Path, capfd: pytest.CaptureFixture[str], alarm: int, copies: int
 ) -> None:
     paths = [tmp_path / f"{number}.db" for number in range(copies)]
     for path in paths:
@@ -37,6 +38,11 @@ def test_inspect_warns_of_divergence_only_for_the_corrupt_alarm(
 
     assert main(["inspect", *map(str, paths)]) == 0
 
-    before_advice, _ = capsys.readouterr().out.split("\nnext ")
+    before_advice, advice = capfd.readouterr().out.split("\nnext ")
     has_warning = "be the one that diverged" in " ".join(before_advice.split())
     assert has_warning == (alarm == CORRUPT)
+    assert "requorum recover" not in " ".join(advice.split())
+
+    assert main(["inspect", *map(str, paths), "--json"]) == 0
+    output = capfd.readouterr().out
+    assert len(json.loads(output[output.index("{\n") :])["warnings"]) == has_warning

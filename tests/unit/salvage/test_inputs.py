@@ -132,6 +132,35 @@ def test_damaged_files_are_returned():
     assert read("copy", "a.tgz") == [("database", headless, None), ("member", b"", b"")]
 
 
+def test_damaged_archives_and_backups_do_not_hide_the_other_files():
+    files = {**MEMBER, "snapshots/cut.gz": gzip.compress(SNAPSHOT)[:200]}
+    write(files, "db")
+    write({"db.tgz": tar(files)})
+    backup(Path("db/changed"))
+    write({"db/changed/snapshot.db": WIDE})
+    backup(Path("db/missing"))
+    os.remove("db/missing/snapshot.db")
+    assert read("db") == read("db.tgz") == [WHOLE]
+    with open_inputs([Path("db")]) as [member]:
+        assert len(member.unopened) == 3
+    assert refused("db", "db/snapshots").code == "snapshot-damaged"
+
+
+def test_a_member_is_not_read_without_its_damaged_segment():
+    write({"member/snap/db": DB, f"member/wal/{SEGMENT}.gz": gzip.compress(WAL)[:200]})
+    assert refused(".").code == "snapshot-damaged"
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [("inspect a", 1), ("get a key", 1), ("verify a", 1), ("history a", 0), ("salvage a -o new.db", 6)],
+)
+def test_every_command_names_the_archive_that_it_left_out(capsys, line, code):
+    write({"a": tar({"old.db": SNAPSHOT, "new.gz": gzip.compress(SNAPSHOT)[:200]})})
+    assert main(line.split()) == code
+    assert "a/new.gz is damaged" in " ".join("".join(capsys.readouterr()).split())
+
+
 def test_bad_input_is_named():
     other = DB.replace(b"key", b"kez").replace(b"members", b"numbers")
     write({"empty": b"", "text": b"hello", "other": other, "cut": tar(MEMBER)[:-9], "none": tar({"a": b"b"})})
