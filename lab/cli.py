@@ -8,7 +8,20 @@ import sys
 import time
 from pathlib import Path
 
-from lab import inotify, inventory, kubernetes, layouts, machine, rehearse, requirements, saved, spec, state, writer
+from lab import (
+    example,
+    inotify,
+    inventory,
+    kubernetes,
+    layouts,
+    machine,
+    rehearse,
+    requirements,
+    saved,
+    spec,
+    state,
+    writer,
+)
 from lab.cluster import HOWS, Lab
 from lab.drawn.run import rehearse_seeds
 from lab.drawn.situation import parse_seeds
@@ -229,6 +242,10 @@ def _rehearse(arguments: argparse.Namespace) -> int:
     return rehearse_seeds(seeds, wanted.name, rehearse.PROJECT / "reports/random", _print, keep=arguments.keep)
 
 
+def _example(arguments: argparse.Namespace) -> None:
+    example.record(example.DIRECTORY, _print)
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m lab", description="Build and break local etcd clusters to rehearse a recovery."
@@ -353,7 +370,7 @@ def main(words: list[str]) -> int:
         print(f"lab: {reason} ({error.filename}: {error.strerror})", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        if arguments.handler is _rehearse:
+        if arguments.handler in (_rehearse, _example):
             print("lab: interrupted; the rehearsal's lab was removed", file=sys.stderr)
         else:
             print(

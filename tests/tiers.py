@@ -21,6 +21,7 @@ STARTS_PROGRAMS = (
     "tests/unit/audit/integrity/test_verify.py",
     "tests/unit/audit/report/test_allure_page.py",
     "tests/unit/changes/",
+    "tests/unit/docs/test_example.py",
     "tests/unit/docs/test_hazards_page.py",
     "tests/unit/engine/backups/test_fetch.py",
     "tests/unit/engine/survey/test_member_data.py",
