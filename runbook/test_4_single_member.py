@@ -15,7 +15,6 @@ from requorum.api import (
     HostFacts,
     ManualForceRepair,
     Role,
-    Roles,
     V2Store,
     Verdict,
     action,
@@ -38,7 +37,6 @@ from requorum.api import (
     postcondition,
     precondition,
     require,
-    role,
     save_log,
     seconds_to_load,
     step,
@@ -48,13 +46,6 @@ from requorum.api import (
 )
 
 UNACKNOWLEDGED = "They may include writes that timed out for the client, or that the lost majority overwrote."
-
-
-@role
-def forced_without_flag(roles: Roles) -> set[str]:
-    """Select the survivor if its settings cannot be edited, unless step 41.7 forces its copy."""
-    survivors = set(roles.hosts(Role.SURVIVOR)) - set(roles.hosts(Role.FORCED_ON_COPY))
-    return {name for name, facts in roles.reached.items() if name in survivors and not facts.advisor.edits_settings}
 
 
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
@@ -114,21 +105,6 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
             note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
 
 
-@step(41.8, "Force a copy of the data", on=forced_without_flag, when=LOST)
-def test_force_copy(host: Host, cluster: Cluster) -> None:
-    """The member cannot be given --force-new-cluster, so a sandbox etcd without a network gets it. An abort discards the copy."""
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
-        assert host.etcd.processes == ()
-    with action("force a new cluster on a copy in a sandbox etcd, which must then be the only voter") as executor:
-        try:
-            executor.apply(
-                operations.bump.stage_forced(host.facts, cluster.recovery, needs_login=cluster.run.auth_enabled)
-            )
-        except Exception:  # The copy may have filled the disk.
-            executor.attempt(operations.bump.discard(host.facts, cluster.recovery, "force"))
-            raise
-
-
 @step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
 def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
     """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return.
@@ -147,7 +123,7 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         require(check_no_data_returned(cluster))
     if cluster.run.hosts(Role.FORCED_ON_COPY):
         start_on_bumped_copy(host, cluster)
-    elif cluster.run.hosts(forced_without_flag):
+    elif not host.facts.advisor.edits_settings:
         start_on_forced_copy(host, cluster)
     else:
         start_forced(host, cluster)
