@@ -23,7 +23,7 @@ _NAMED_FILES = 6
 
 def build_listing_script(host: HostFacts) -> str:
     """Return a script that prints the certificates in the directories of the member's TLS files; empty if it has none."""
-    directories = set()
+    directories: set[str] = set()
     for kind in configured_kinds(host):
         directories.update(posixpath.dirname(path) for path in paths_of(host, kind) if posixpath.isabs(path))
     if not directories:
