@@ -349,6 +349,7 @@ def _parser() -> argparse.ArgumentParser:
     check = command("check", _check, "check whether a lab can run on this machine", takes_name=False)
     check.add_argument("--before-install", action="store_true", help="check only what no installation can change")
     command("install", _install, "install the Debian packages a lab needs", takes_name=False)
+    command("example", _example, "record the recovery and the damaged data in examples/ again", takes_name=False)
     return parser
 
 

@@ -10,7 +10,9 @@ import sys
 import tarfile
 from pathlib import Path
 
-from lab import example
+import pytest
+
+from lab import cli, example
 
 PROJECT = Path(__file__).parents[3]
 SECTION = "## See a recorded recovery"
@@ -82,3 +84,10 @@ def test_the_run_has_no_backup_no_private_key_and_no_personal_path() -> None:
             assert "/backup/" not in member.name
             if file := archive.extractfile(member):
                 assert PRIVATE.search(file.read()) is None, member.name
+
+
+def test_the_lab_has_the_command_that_records_the_example(monkeypatch: pytest.MonkeyPatch) -> None:
+    destinations: list[Path] = []
+    monkeypatch.setattr(example, "record", lambda destination, say: destinations.append(destination))
+    assert cli.main(["example"]) == 0
+    assert destinations == [PROJECT / "examples"]
