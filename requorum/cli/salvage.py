@@ -110,7 +110,8 @@ def run(args: argparse.Namespace) -> int:
             choice = choose_history(inputs, args.prefer, command_for)
             sources = cleanup.enter_context(open_sources(choice.inputs, advice, version, args.prefer))
             losses = []
-            if unopened and not any(source.wal_dir for source in choice.inputs):  # WALs show what the last write was.
+            has_wal = any(source.wal_dir for source in choice.inputs)  # It shows its member's last write.
+            if (unopened and not has_wal) or any(source.has_unopened_tar for source in inputs):
                 losses.append("The damaged files that were left out may have newer data.")
             made = rebuild(sources, args.to_revision, etcd, advice, into, decided, rescue=args.rescue, losses=losses)
             chosen = replace(made.chosen, losses=(*made.chosen.losses, *choice.left_out))

@@ -138,6 +138,7 @@ class Search:
     left_out: list[str] = field(default_factory=list)
     unopened: list[Problem] = field(default_factory=list)
     """The damage of each archive or backup that the search came across and could not open."""
+    has_unopened_tar: bool = False
     _unpacked: dict[Path, list[File]] = field(default_factory=dict)
     _entries: int = 0
 
@@ -196,6 +197,7 @@ class Search:
                 if file.place == named or file.is_of_member:
                     raise
                 self._pass_over(error)
+                self.has_unopened_tar |= not {".tar", ".tgz", ".txz"}.isdisjoint(file.place.suffixes)
         for place, expected in hashes.items():
             if expected:
                 summary = f"{place} is missing from its backup."

@@ -49,6 +49,8 @@ class Input:
     """Another input continues its writes, in a cluster that was restored since."""
     unopened: tuple[Problem, ...] = field(default=(), compare=False)
     """The damage of the archives and backups that were found with it, and could not be opened."""
+    has_unopened_tar: bool = field(default=False, compare=False)
+    """One of them is a tar archive. Unlike a periodic snapshot, that may be a later copy of a member."""
 
     @property
     def modified(self) -> int:
@@ -230,6 +232,7 @@ def _as_input(group: _Group, search: Search) -> Input:
         folders={"wal" if one.is_segment else "snap": printable(str(one.place.parent)) for one in files},
         stamps={path: search.stamps[path] for path in watched if path in search.stamps},
         unopened=tuple(search.unopened),
+        has_unopened_tar=search.has_unopened_tar,
     )
 
 

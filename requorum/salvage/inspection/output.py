@@ -110,7 +110,7 @@ def advise(
     if alarms := _alarms(_choose_shown(inputs, comparison)):
         repair = "restart its members one at a time with a larger `quota-backend-bytes`"
         if "CORRUPT" in alarms:
-            repair = "replace the member whose data differs"
+            repair = "inspect copies of all members together, replace the member whose data differs"
         text = (
             f"The alarm makes etcd refuse writes, and a restore keeps it. If the cluster still has quorum, {repair}, "
             "and then run `etcdctl alarm disarm`. Otherwise, make a snapshot without the alarm:"

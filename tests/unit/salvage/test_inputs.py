@@ -146,6 +146,13 @@ def test_damaged_archives_and_backups_do_not_hide_the_other_files():
     assert refused("db", "db/snapshots").code == "snapshot-damaged"
 
 
+@pytest.mark.parametrize(("name", "may_be_newer"), [("hourly.gz", False), ("today.tar.gz", True)])
+def test_a_damaged_tar_archive_may_be_a_later_copy(name, may_be_newer):
+    write({**MEMBER, name: gzip.compress(SNAPSHOT)[:200]}, "db")
+    with open_inputs([Path("db")]) as [member]:
+        assert member.has_unopened_tar == may_be_newer
+
+
 def test_a_member_is_not_read_without_its_damaged_segment():
     write({"member/snap/db": DB, f"member/wal/{SEGMENT}.gz": gzip.compress(WAL)[:200]})
     assert refused(".").code == "snapshot-damaged"
