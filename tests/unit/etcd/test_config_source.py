@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from requorum.etcd.config.model import EtcdConfig, Setting
+from requorum.etcd.config.model import ConfigSource, EtcdConfig, Setting
 
 MAIN, EXTRA = "/opt/etcd/flags", "/opt/etcd/extra-flags"
 TEXTS = {
@@ -13,7 +13,7 @@ TEXTS = {
 }
 
 
-class FlagFiles:
+class FlagFiles(ConfigSource):
     """A fake source: two files with one `--flag=value` per line."""
 
     paths = (MAIN, EXTRA)
