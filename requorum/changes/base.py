@@ -9,7 +9,9 @@ import hashlib
 import shlex
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol
+
+from typing_extensions import TypeVar
 
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
@@ -20,12 +22,7 @@ from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.result import Result
 from requorum.remote.watch import is_watched, with_watch
 
-if TYPE_CHECKING:  # The standard library has defaults only from Python 3.13 on.
-    import typing_extensions
-
-    Access = typing_extensions.TypeVar("Access", default=Any)
-else:
-    Access = TypeVar("Access")
+Access = TypeVar("Access", default=Any)
 
 quote = shlex.quote
 

@@ -64,10 +64,11 @@ def test_only_backups_and_lost_and_found_may_stay_in_an_emptied_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, left: str
 ) -> None:
     without_action(monkeypatch, test_5_rejoin)
-    for name in ("data/lost+found", "data/openshift-backup-requorum-r1", left):
+    for name in ("data/lost+found", "data/openshift-backup-requorum-r1", "data/proxy", left):
         (tmp_path / name).mkdir(parents=True, exist_ok=True)
     conf = SimpleNamespace(data_dir=f"{tmp_path}/data", own_wal_dir=f"{tmp_path}/wal")
-    host = local_host(name="etcd-0", conf=conf, machine=SimpleNamespace(data_exists=True))
+    unit = SimpleNamespace(runtime=SimpleNamespace(fence=f"{tmp_path}/data/proxy"))
+    host = local_host(name="etcd-0", conf=conf, unit=unit, machine=SimpleNamespace(data_exists=True))
     with pytest.raises(AssertionError, match=f"contains {Path(left).name}.") if left else nullcontext():
         test_5_rejoin.test_move_data_aside(host, SimpleNamespace(recovery="r1"))
 

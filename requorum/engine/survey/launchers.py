@@ -22,7 +22,7 @@ from requorum.facts.containers.docker import DOCKER, Container, is_member_comman
 from requorum.facts.deployment import foreign, supervisord
 from requorum.facts.deployment.container_data import data_in_plain_container
 from requorum.facts.deployment.discovery import MEMBER_NAME, Candidate, Discovered
-from requorum.facts.deployment.discovery_errors import DiscoveryError, unknown_launcher
+from requorum.facts.deployment.discovery_errors import DiscoveryError, advise_commands, unknown_launcher
 from requorum.facts.deployment.launcher_questions import answers_about, read_scripts, script_paths, unit_commands
 from requorum.facts.deployment.resolve import is_opaque, require_data_on_host
 from requorum.facts.deployment.runtime import PROXIES, SERVICE
@@ -119,7 +119,7 @@ def recognize(host: str, found: Discovered, clues: Clues) -> Recognized | None:
         choices = _with_container(found, clues, choices, container)
     if len(choices) > 1:
         summary = f"etcd may be started by {' or by '.join(choice.launcher.name for choice in choices)}."
-        raise unknown_launcher(host, summary, code="unit-ambiguous")
+        raise DiscoveryError(Problem("unit-ambiguous", host, summary, advise_commands()))
     if not choices:
         _require_podman_asked(host, found)
         return None

@@ -37,9 +37,10 @@ def unreadable_file(host: str, path: str, reason: str) -> DiscoveryError:
     return DiscoveryError(Problem("config-unreadable", host, f"{path} cannot be read: {reason}.", remedy))
 
 
-def unknown_launcher(host: str, summary: str, unit: str = "", code: str = "etcd-without-unit") -> DiscoveryError:
+def unknown_launcher(host: str, summary: str, unit: str = "") -> DiscoveryError:
     """Return the error that asks for start and stop commands. `unit` is the one in which etcd runs, if any."""
-    return DiscoveryError(Problem(code, host, summary, advise_commands(unit if _SUPERVISOR.match(unit) else "")))
+    remedy = advise_commands(unit if _SUPERVISOR.match(unit) else "")
+    return DiscoveryError(Problem("etcd-without-unit", host, summary, remedy))
 
 
 def advise_commands(unit: str = "") -> str:

@@ -118,8 +118,8 @@ class BaseUndelete(Description[SomeRun_co]):
     def _measure(self, member: str) -> Space: ...
 
     @abstractmethod
-    def _advise_on_quota(self, quota: int) -> str:
-        """Return the remedy for keys that need this quota."""
+    def _ask_for_quota(self, member: str, summary: str, quota: int) -> Problem:
+        """Return the refusal of keys that need this quota."""
 
     @abstractmethod
     def _plan_pause(self, member: str, *, is_needed: bool) -> Pause:
@@ -230,8 +230,7 @@ class BaseUndelete(Description[SomeRun_co]):
                 self._work.warnings.append(f"The quota of {member} is unknown. The keys need about {size(needed)}.")
             elif used + needed >= quota:
                 summary = f"The keys need about {size(needed)}. The database has {size(used)}, and the quota is {size(quota)}."
-                remedy = self._advise_on_quota(1 << (2 * (used + needed)).bit_length())
-                yield Problem("undelete-no-space", member, summary, remedy)
+                yield self._ask_for_quota(member, summary, 1 << (2 * (used + needed)).bit_length())
                 return
 
     # For the steps

@@ -78,9 +78,10 @@ class Undelete(BaseUndelete[Run], Procedure):
         facts = self.run.reached[member]
         return Space(database_bytes(facts), space.effective_quota(facts))
 
-    def _advise_on_quota(self, quota: int) -> str:
+    def _ask_for_quota(self, member: str, summary: str, quota: int) -> Problem:
         command = invocation.command("recovery", restore="", adding=Decisions(quota=quota))
-        return f"Choose fewer keys, defragment the members, or raise the quota first:\n  {command}"
+        remedy = f"Choose fewer keys, defragment the members, or raise the quota first:\n  {command}"
+        return Problem("undelete-no-space", member, summary, remedy)
 
     def _plan_pause(self, member: str, *, is_needed: bool) -> Pause:
         return plan_pause(self.run, member, is_needed=is_needed)

@@ -12,6 +12,7 @@ from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.diagnosis.wording import lines
 from requorum.engine.roles import CONTROL_NODE
 from requorum.platforms.kubernetes.pause import Pause
+from requorum.problems import Problem
 from requorum.procedures.description import Item
 from requorum.procedures.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES, BaseUndelete, Space
 from requorum.procedures.undelete.facts import OldKeys
@@ -95,11 +96,12 @@ class Undelete(BaseUndelete[StatefulSetRun]):
         running = self.run.survey.workload.settings(member, replica.pod)
         return Space(replica.status.db_bytes if replica.status else 0, find_quota(running))
 
-    def _advise_on_quota(self, quota: int) -> str:
-        return (
+    def _ask_for_quota(self, member: str, summary: str, quota: int) -> Problem:
+        remedy = (
             "Choose fewer keys, or defragment the members. "
             f"Or first set `quota-backend-bytes` to {quota} in the StatefulSet's template, and let its pods restart."
         )
+        return Problem("undelete-no-space", member, summary, remedy)
 
     def _plan_pause(self, member: str, *, is_needed: bool) -> Pause:
         return Pause(risk=_COLLECTOR_RISK if is_needed else "")

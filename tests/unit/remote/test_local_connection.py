@@ -77,6 +77,7 @@ def test_holder_ends_with_a_killed_run(tmp_path: Path) -> None:
     program = f"""
 import os
 from requorum.inventory import EtcdHost, Ssh
+from requorum.inventory.model import Launching
 from requorum.remote import Remote, sudo
 sudo.uses_sudo = lambda host: False
 remote = Remote({HERE!r})

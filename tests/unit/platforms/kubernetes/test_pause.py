@@ -24,7 +24,7 @@ def test_the_kubelet_of_a_member_that_is_down_is_not_restarted(monkeypatch):
         inventory=SimpleNamespace(master_names=()),
     )
     monkeypatch.setattr(pause.ControlPlaneHost, "of", lambda _: state)
-    monkeypatch.setattr(pause, "read_range", lambda *_, **__: ["a lease"] * 3)
+    monkeypatch.setattr(pause.HostClient, "read_range", lambda *_, **__: ["a lease"] * 3)
     found = pause.plan_pause(run, "a", is_needed=True)
     assert (found.hosts, found.is_complete) == (("a", "b"), False)
     assert "3 API servers" in found.risk
