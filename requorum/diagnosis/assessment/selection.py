@@ -117,6 +117,8 @@ class Selection:
             for side, count in ((kept, lacks.keys.kept_count), (other, lacks.keys.discarded_count)):
                 if side.best is history.best and count is not None:
                     return f"{count:,}"
+        if history.is_serving and revision_of(history.best) == 1:  # The first write makes revision 2.
+            return "0"
         return "-"
 
     def describe_loss(self, inventory: Inventory) -> str:
