@@ -2,7 +2,7 @@
 
 Invariant: while the fence exists, no new etcd opens the data. etcd lists its data directory before it opens a port or a
 file. If it finds `proxy` next to `member`, it exits. If it finds only `proxy`, it tries to be a v2 proxy, which fails
-because that is a plain file. So the fence holds whoever starts etcd, and also while the data is being replaced.
+because that is a plain file. So the fence holds under any launcher, and also while the data is being replaced.
 """
 
 from __future__ import annotations
