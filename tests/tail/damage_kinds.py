@@ -1,4 +1,19 @@
-"""The kinds of random damage. Each changes an image, which begins as a member's intact files."""
+"""The kinds of random damage. Each changes an image, which begins as a member's intact files.
+
+A member's WAL is either whole, or has lost its first segment to a purge and has one or two segments left.
+Requorum's readers play no part in the damage.
+
+- `power-loss`: Some sectors of an unacknowledged write are lost. The database's last commit is usually unfinished.
+- `older-database`: The database is an earlier copy, and the WAL is whole.
+- `outdated-database`: The database is older than the last Raft snapshot, and the WAL is purged.
+- `zeroed-pages`, `stale-pages`, `swapped-pages`, `cut-pages`: One to three pages are damaged. Nine times in ten, they
+  are chosen from the pages in use.
+- `meta-page`, `freelist-page`: That page is zeroed, stale or swapped.
+- `cut-database`: The file ends early.
+- `copy-during-writes`: The database is made of parts that were copied at successive moments, as a slow reader would
+  see it. The WAL is from the first or the last of those moments.
+- `cut-segment`, `missing-segment`: A WAL segment ends early or is gone. Half of these images also have an older database.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Damage the files of real members at random, and let etcd judge what `inspect` and `salvage` say about them."""
+"""Damage the files of real members at random, and let etcd judge what `inspect` and `salvage` say about them.
+
+The run continues after a violation, and keeps each failing image in reports/damage/failures/. The seed fixes the requests,
+but the pages also depend on timing. To reproduce a failure, give the kept image to `--rerun`.
+"""
 
 from __future__ import annotations
 
