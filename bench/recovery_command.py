@@ -21,8 +21,6 @@ from lab import Lab, Spec, state
 from lab.spec import FETCHED_VERSIONS, RELEASES
 
 SIZES = ("200", "200MB", "2GB")
-SMALL_CASES = (DEAD, BUMP)
-"""These cases measure waits, so by default they run only with the smallest size."""
 OUTLINE = 1.0
 """The limit of the seconds that --collect-only adds to pytest's startup."""
 
@@ -47,7 +45,7 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         "sizes": [],
     }
     for case in arguments.cases:
-        for size in arguments.sizes or map(sizes.parse, SIZES[:1] if case in SMALL_CASES else SIZES):
+        for size in arguments.sizes or default_sizes(case):
             say(f"\n== {size.name}, {case}, etcd {result['etcd']} ==")
             bench = Bench(Filled(lab, size, say), command.reports_directory(arguments, folder), case)
             result["sizes"].append(_Session(bench, arguments, folder).measure())
@@ -63,6 +61,12 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         is_met &= _measure_overheads(lab, small[0], result)
         command.write_result(arguments, result)
     return 0 if is_met else 1
+
+
+def default_sizes(case: str) -> list[sizes.Size]:
+    """Return the sizes of a case. Dead hosts cost only waits, so the smallest size is enough for them."""
+    names = SIZES[:1] if case == DEAD else SIZES
+    return [sizes.parse(name) for name in names]
 
 
 class _Session:
@@ -124,7 +128,7 @@ class _Session:
 
     def _runbook(self) -> RecoveryLeg:
         leg = _shown("Requorum", self._bench.runbook())
-        if self._bench.case not in SMALL_CASES and not targets.is_large(self._size):
+        if self._bench.case not in (DEAD, BUMP) and not targets.is_large(self._size):
             self._sealing.append(evidence.seconds(self._bench.reports))
         if self._arguments.reports is None:
             shutil.rmtree(self._bench.reports)  # it has copies of the data
@@ -136,8 +140,8 @@ def _shown(who: str, leg: RecoveryLeg) -> RecoveryLeg:
     say(
         f"{who:>8}: {leg.seconds:.1f} s, without writes {leg.without_writes:.1f} s ({gaps}), "
         f"on the survivor {leg.survivor_without_writes:.1f} s, full membership {leg.full_membership:.1f} s; "
-        f"control node {leg.cpu:.1f} CPU s, {leg.memory / 1e6:.0f} MB; etcd {leg.etcd_memory / 1e6:.0f} MB; "
-        f"load {leg.load:.2f}"
+        f"control node {leg.cpu:.1f} CPU s, {leg.memory / 1e6:.0f} MB; hosts {leg.hosts_cpu:.1f} CPU s; "
+        f"etcd {leg.etcd_memory / 1e6:.0f} MB; load {leg.load:.2f}"
     )
     if leg.data_errors:
         say(f"{'':10}{len(leg.data_errors)} errors in the members' data, such as: {leg.data_errors[0]}")
@@ -148,7 +152,7 @@ def _compare(ours: Sequence[RecoveryLeg], others: Sequence[RecoveryLeg]) -> None
     print_table("The other checkout, in its quickest round:", min(others, key=lambda one: one.seconds).spent)
     say("\nThis checkout / the other, in seconds:")
     until_first_write = ("first_write", "cpu_to_first_write", "hosts_cpu_to_first_write")
-    for field in (*until_first_write, "without_writes", "full_membership", "seconds", "cpu"):
+    for field in (*until_first_write, "without_writes", "full_membership", "seconds", "cpu", "hosts_cpu", "total_cpu"):
         here, there = ([getattr(one, field) for one in legs] for legs in (ours, others))
         this, other = statistics.median(here), statistics.median(there)
         say(
@@ -182,7 +186,7 @@ def _measure_overheads(lab: Lab, small: dict[str, Any], result: dict[str, Any]) 
 def _parser() -> argparse.ArgumentParser:
     text = (
         "Recover a lab from quorum loss, in turns with the bare commands and with pytest runbook/, and compare the whole "
-        "time, the time without writes and the peak memory with their targets. Each recovery is verified. "
+        "time, the time without writes, the CPU time and the peak memory. Each recovery is verified. "
         f"The data of each size is written once and saved in {state.base() / 'filled'}. See docs/performance.md."
     )
     parser = command.parser("python bench/recovery.py", text)
@@ -191,7 +195,7 @@ def _parser() -> argparse.ArgumentParser:
         type=sizes.parse,
         nargs="+",
         metavar="SIZE",
-        help=f"numbers of keys, or database sizes in MB or GB (default: {' '.join(SIZES)}; 200 for dead and bump)",
+        help=f"numbers of keys, or database sizes in MB or GB (default: {' '.join(SIZES)}; 200 for dead)",
     )
     parser.add_argument("--members", type=int, default=3, choices=(3, 5, 7), help="all but one are lost (default: 3)")
     parser.add_argument("--release", default="bookworm", choices=RELEASES, help="the hosts' Debian, and so their etcd")

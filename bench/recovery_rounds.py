@@ -59,6 +59,13 @@ class RecoveryLeg(Leg):
     """CPU seconds on the control node."""
     hosts_cpu_to_first_write: float
     """CPU seconds on all hosts together, including those of etcd."""
+    hosts_cpu: float
+    """The same until the command ends."""
+
+    @property
+    def total_cpu(self) -> float:
+        """The CPU seconds of the control node and the hosts. Unlike the times, they do not depend on elections."""
+        return self.cpu + self.hosts_cpu
 
 
 class Bench:
@@ -133,6 +140,7 @@ class Bench:
             data_errors=self._verify([*earlier, *client.acknowledged], bumps=bumps),
             cpu_to_first_write=done.cpu_samples.peak(until=done.began + first_write) / 1e6,
             hosts_cpu_to_first_write=hosts_cpu.peak(until=done.began + first_write) / 1e6,
+            hosts_cpu=hosts_cpu.peak(until=done.began + done.seconds) / 1e6,
         )
 
     def _break_cluster(self) -> list[Write]:

@@ -16,7 +16,7 @@ LARGE, VERY_LARGE = 100_000_000, 1_000_000_000
 MEMORY = 200_000_000
 """The limit of the control node's peak memory, in bytes."""
 _AGAINST_BEST = "first_write_against_best"
-"""The time to the first write, divided by the lowest of the bare commands. Every other figure is a field of the legs."""
+"""The time to the first write, divided by the lowest of the bare commands. Every other figure is an attribute of the legs."""
 _FIGURES = (
     ("without_writes", "time without writes", "s"),
     ("survivor_without_writes", "the same, on the survivor alone", "s"),
@@ -24,6 +24,7 @@ _FIGURES = (
     (_AGAINST_BEST, "the same, against the best round", "s"),
     ("full_membership", "time to full membership", "s"),
     ("seconds", "whole recovery", "s"),
+    ("total_cpu", "CPU time on all machines", "s"),
     ("memory", "control node's peak memory", "MB"),
     ("etcd_memory", "etcd's peak memory", "MB"),
     ("etcd_memory_serving", "etcd's peak after the first write", "MB"),

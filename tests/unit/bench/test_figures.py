@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from bench import publish, sizes, steps, targets, topologies
+from bench import publish, recovery_command, sizes, steps, targets, topologies
 from bench.recovery_rounds import RecoveryLeg
 from bench.rounds import Round, in_turns
 from bench.timed import PROJECT
@@ -17,7 +17,7 @@ from lab import LabError
 from requorum.audit.journal.file import Entry
 from requorum.audit.journal.records import CommandRan, StepBegan, StepEnded
 
-BARE = RecoveryLeg(10, 1, 20_000_000, 0, (), 4, 5, (), 6, 9, 100_000_000, 50_000_000, (), 1, 2)
+BARE = RecoveryLeg(10, 1, 20_000_000, 0, (), 4, 5, (), 6, 9, 100_000_000, 50_000_000, (), 1, 2, 3)
 
 
 def test_time_without_writes_has_the_first_write_and_every_later_gap() -> None:
@@ -90,6 +90,17 @@ def test_targets_depend_on_the_size(size: str, ours: dict[str, Any], missed: lis
 def test_targets_depend_on_the_case(case: str, ours: dict[str, Any], missed: list[str]) -> None:
     rounds = [Round(replace(BARE, first_write=seconds), replace(BARE, **ours)) for seconds in (5, 3, 4)]
     assert [one.name for one in targets.figures(sizes.parse("200"), rounds, case) if not one.is_met] == missed
+
+
+def test_the_cpu_time_is_that_of_the_control_node_and_the_hosts() -> None:
+    figures = targets.figures(sizes.parse("200"), [Round(BARE, replace(BARE, cpu=4, hosts_cpu=6))])
+    [cpu] = [figure for figure in figures if figure.name == "total_cpu"]
+    assert (cpu.floor, cpu.runbook, cpu.ratio) == (4, 10, 2.5)
+
+
+def test_a_bump_is_measured_at_every_size() -> None:
+    assert [size.name for size in recovery_command.default_sizes("bump")] == ["200 keys", "200 MB", "2 GB"]
+    assert [size.name for size in recovery_command.default_sizes("dead")] == ["200 keys"]
 
 
 def test_one_round_above_the_memory_limit_misses_it() -> None:
