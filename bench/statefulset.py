@@ -6,15 +6,16 @@ import argparse
 import os
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench import command
+from bench import command, cpu, steps
 from bench.command import positive, say
 from bench.rounds import Leg, Round, in_turns, median_ratio, settle
+from bench.steps import Spent
 from bench.timed import Timed, timed
-from lab import Lab, LabError, Spec
+from lab import Lab, LabError, Spec, machine
 from lab.statefulset import Etcd, Namespace, Options, deploy, faults, images
 
 RATIO = 2
@@ -23,6 +24,12 @@ MEMORY = 300_000_000
 """The limit of the control node's peak memory in bytes, including kubectl's processes."""
 _SCRIPT = Path(__file__).with_name("statefulset_floor.sh")
 _REQUORUM = (sys.executable, "-m", "requorum")
+
+
+@dataclass(frozen=True)
+class RebuildLeg(Leg):
+    node_cpu: float
+    """CPU seconds on the Kubernetes node, including those of its control plane."""
 
 
 class Bench:
@@ -35,24 +42,32 @@ class Bench:
         # This image has etcdutl and a shell. Its scripts do not run, because the plain manifest starts etcd directly.
         self._image = images.provide(lab, "bitnami-new")
 
-    def floor(self) -> Leg:
+    def floor(self) -> RebuildLeg:
         """Measure the script."""
-        return self._measure(lambda etcd, folder: ["bash", str(_SCRIPT), self._image, str(folder)])
+        return self._measure(lambda etcd, folder: ["bash", str(_SCRIPT), self._image, str(folder)], lambda *_: ())
 
-    def requorum(self) -> Leg:
+    def requorum(self) -> RebuildLeg:
         """Measure `requorum recover`."""
-        return self._measure(self._prepare_recovery)
+        return self._measure(self._prepare_recovery, self._read_steps)
+
+    def _read_steps(self, etcd: Etcd, folder: Path, rebuild: Timed) -> tuple[Spent, ...]:
+        return steps.of_runbook(self._reports_of(etcd, folder), rebuild)
+
+    def _reports_of(self, etcd: Etcd, folder: Path) -> Path:
+        return (self._reports or folder).absolute() / etcd.namespace.name
 
     def _prepare_recovery(self, etcd: Etcd, folder: Path) -> list[str]:
         """Write the inventory, and return the command that recovers."""
         name = etcd.namespace.name
         inventory = str(folder / "inventory.yaml")
         _run_as_user(etcd, [*_REQUORUM, "init", "--statefulset", f"{name}/etcd", "--cluster", name, "-o", inventory])
-        options = ["-i", inventory, "--reports", str((self._reports or folder).absolute())]
+        options = ["-i", inventory, "--reports", str(self._reports_of(etcd, folder))]
         _run_as_user(etcd, [*_REQUORUM, "check", *options])  # The first run also compiles Python's bytecode.
         return [*_REQUORUM, "recover", *options, "--confirm", name]
 
-    def _measure(self, prepare: Callable[[Etcd, Path], list[str]]) -> Leg:
+    def _measure(
+        self, prepare: Callable[[Etcd, Path], list[str]], break_down: Callable[[Etcd, Path, Timed], tuple[Spent, ...]]
+    ) -> RebuildLeg:
         namespace = Namespace.create(self._lab, f"bench-{os.urandom(4).hex()}")
         try:
             etcd = deploy(namespace, Options(), lambda manifest: manifest.container.update(image=self._image))
@@ -62,14 +77,16 @@ class Bench:
                 faults.empty_volume(etcd, 1, 2)
                 etcd.wait_down(1, 2)
                 load = settle()
-                rebuild = _run_as_user(etcd, words)
+                with cpu.of_groups([machine.group(self._lab.record, node) for node in self._lab.hosts]) as node_cpu:
+                    rebuild = _run_as_user(etcd, words)
+                spent = break_down(etcd, Path(folder), rebuild)
             etcd.wait_whole()
             for member in etcd.members:
                 if etcd.read_all(member) != keys:
                     raise LabError(f"the keys of etcd-{member} differ from the {len(keys)} that were written")
         finally:
             namespace.delete()
-        return Leg(rebuild.seconds, rebuild.cpu, rebuild.memory.peak(), load, ())
+        return RebuildLeg(rebuild.seconds, rebuild.cpu, rebuild.memory.peak(), load, spent, node_cpu.peak() / 1e6)
 
 
 def _run_as_user(etcd: Etcd, words: Sequence[str]) -> Timed:
@@ -101,6 +118,7 @@ def _measure_sizes(arguments: argparse.Namespace) -> int:
     for megabytes in arguments.megabytes:
         say(f"\n{megabytes} MB")
         rounds = _measure_rounds(Bench(lab, megabytes, arguments.reports), arguments.rounds)
+        command.print_table("Requorum's last round", rounds[-1].runbook.spent)
         ratio = median_ratio(rounds)
         memory = max(legs.runbook.memory for legs in rounds)
         say(f"Requorum takes {ratio:.2f} times as long (median). The target is at most {RATIO}.")
@@ -112,14 +130,20 @@ def _measure_sizes(arguments: argparse.Namespace) -> int:
     return exit_code
 
 
-def _measure_rounds(bench: Bench, count: int) -> list[Round[Leg]]:
-    say("round  script s  Requorum s  ratio  script MB  Requorum MB")
+def _measure_rounds(bench: Bench, count: int) -> list[Round[RebuildLeg]]:
+    say("round  script s  Requorum s  ratio  script MB  Requorum MB  script CPU s  Requorum CPU s")
     rounds = []
     for number, legs in enumerate(in_turns(bench.floor, bench.requorum, count), 1):
         times = f"{legs.floor.seconds:10.1f}{legs.runbook.seconds:12.1f}{legs.ratio():7.2f}"
-        say(f"{number:5}{times}{legs.floor.memory / 1e6:11.0f}{legs.runbook.memory / 1e6:13.0f}")
+        memory = f"{legs.floor.memory / 1e6:11.0f}{legs.runbook.memory / 1e6:13.0f}"
+        say(f"{number:5}{times}{memory}{_describe_cpu(legs.floor):>14}{_describe_cpu(legs.runbook):>16}")
         rounds.append(legs)
+    say("The CPU seconds are those of the control node + those of the Kubernetes node.")
     return rounds
+
+
+def _describe_cpu(leg: RebuildLeg) -> str:
+    return f"{leg.cpu:.1f} + {leg.node_cpu:.1f}"
 
 
 if __name__ == "__main__":
