@@ -13,6 +13,7 @@ import re
 from array import array
 from collections.abc import Iterator
 from itertools import islice
+from mmap import mmap
 from typing import TypeAlias
 
 from requorum.etcd.storage.backend import Db, find_buckets, revision_of
@@ -46,6 +47,7 @@ _put_start = re.compile(rb"\x22(?=(%b))\1\x0a([\x01-\x7f])" % NUMBER).match
 _conditional_txn = re.compile(rb"\x32%b\x0a" % NUMBER).match
 _MAX_TAGS = 9
 """The most bytes of tags and lengths that precede a put in a request."""
+_LONG_PUT = 1024
 _SLOTS = (1 << 25) - 1
 """The mask for a table of hashes. It bounds the memory. A collision can hide a difference, but cannot invent one."""
 _MAX_RANGES = 1000
@@ -69,7 +71,8 @@ class Trace:
         self._leases = {int.from_bytes(key, "big", signed=True) for _, key, _ in leases}
         self._changed_leases: set[int] = set()  # those that a later entry grants or revokes
         self._has_alarm, self._has_auth = bool(db.alarms), db.auth_enabled
-        self._seen = bytearray(_SLOTS + 1)  # the traced puts, and the keys that a later entry may change
+        # The traced puts, and the keys that a later entry may change. Only the pages that are used take memory.
+        self._seen = mmap(-1, _SLOTS + 1)
         self._ranges: set[KeyRange] = set()  # what later entries may delete
         self._undecoded = array("Q")  # later transactions whose keys are not in `_seen` yet
 
@@ -216,11 +219,21 @@ def _has_puts(data: bytes, changes: list[_Change]) -> bool:
     """Return whether a request, or a branch after its conditions, consists of the puts of these changes."""
     end = 0
     for _, put in changes:
-        start = data.find(put, end) if put else -1
+        if not put:
+            return False
+        start = _find_long(data, put, end) if len(put) > _LONG_PUT else data.find(put, end)
         if start < 0 or (start > end + _MAX_TAGS and (end or not _conditional_txn(data))):
             return False
         end = start + len(put)
     return data[end : end + 1] != b"\x12"  # the tag of a further operation
+
+
+def _find_long(data: bytes, put: bytes, begin: int) -> int:
+    """Return the result of `data.find`. That first analyzes all of `put`, which takes much longer than comparing it."""
+    start = data.find(put[:_LONG_PUT], begin)
+    if start < 0 or data.startswith(put, start):
+        return start
+    return data.find(put, start)
 
 
 def _can_write(request: Request, changes: list[_Change]) -> bool:
