@@ -23,6 +23,7 @@ from requorum.remote.recording import recorded_command, recorded_errors, recorde
 from requorum.remote.redact import redact
 from requorum.remote.result import OnCommand, as_text
 from requorum.statefulset.access import retries
+from requorum.statefulset.access.connections import IdleConnections
 from requorum.statefulset.access.proxy import Proxy, Response
 from requorum.statefulset.facts.marker import parse_marker
 from requorum.statefulset.facts.objects import OWNER_LABEL, Claim, Pod, Workload
@@ -61,6 +62,7 @@ class Kubectl:
         self.target = target
         self.on_command = on_command
         self._proxy = proxy or Proxy(target.kubectl)
+        self.idle = IdleConnections()
         self._is_answering = threading.Event()
         self._core = f"/api/v1/namespaces/{target.namespace}"
         self._statefulset = f"/apis/apps/v1/namespaces/{target.namespace}/statefulsets/{target.name}"
@@ -77,6 +79,7 @@ class Kubectl:
         return retries.Backoff(retries.PATIENCE_SECONDS if is_answering else retries.FIRST_CONTACT_SECONDS)
 
     def close(self) -> None:
+        self.idle.close()
         self._proxy.close()
 
     def start(self, words: Sequence[str], stderr: int | IO[bytes] = subprocess.PIPE) -> subprocess.Popen[bytes]:
@@ -255,6 +258,7 @@ class Kubectl:
 
     def delete_pod(self, pod: Pod) -> None:
         """Begin the graceful deletion of exactly this pod. A newer one of the same name is left alone."""
+        self.idle.drop(pod.name)
         if not pod.is_terminating:
             options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": pod.uid}}
             self.request(

@@ -21,10 +21,10 @@ from requorum.statefulset.access.kubectl import Kubectl, last_error
 from requorum.statefulset.access.lock import StatefulSetLock, annotation_path, setting
 from requorum.statefulset.access.manifests import shell_program
 from requorum.statefulset.access.pods import TemporaryPods, open_shell
-from requorum.statefulset.access.shell import TOOLS_DIR, PodShell
+from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.marker import MARKER, Marker, parse_marker
-from requorum.statefulset.facts.objects import CONTAINER, Pod, Workload
+from requorum.statefulset.facts.objects import Pod, Workload
 from requorum.statefulset.facts.settings import Json
 from requorum.statefulset.facts.survey import Survey
 
@@ -138,11 +138,9 @@ class MemberShell:
     def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
         kubectl = self.session.kubectl
         pod = self.session.pod(self.name)
-        words = ["exec", self.name]
         if pod and pod.is_ours:
-            words += ["-c", CONTAINER, "--", shell_program(kubectl.target), "-c", f"PATH=$PATH:{TOOLS_DIR}; {script}"]
-        else:
-            words += ["-c", pod.container["name"] if pod else "etcd", "--", *_as_command(script)]
+            return PodShell(kubectl, self.name, self.name, shell_program(kubectl.target)).attempt(script, seconds)
+        words = ["exec", self.name, "-c", pod.container["name"] if pod else "etcd", "--", *_as_command(script)]
         result = kubectl.attempt(words, seconds=seconds, host=self.name, shown=script, is_repeatable=not change)
         if result.exit != 0 and "command terminated with exit code" not in result.stderr:
             expected = "the command runs in the pod"

@@ -5,24 +5,24 @@ Invariant: output counts only if it ends with the end marker. kubectl's exit cod
 
 from __future__ import annotations
 
+import os
 import secrets
 import shlex
-import subprocess
 import tempfile
 import threading
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from typing import IO, cast
 
 from requorum import bundle
 from requorum.diagnosis.wording import lines
 from requorum.remote import RemoteError, Result
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.result import as_text
+from requorum.statefulset.access.connections import Connection
 from requorum.statefulset.access.kubectl import TIMED_OUT, Kubectl, last_error
-from requorum.statefulset.access.retries import is_transient_exec
+from requorum.statefulset.access.retries import Backoff, is_transient_exec
 from requorum.statefulset.facts.objects import CONTAINER
 from requorum.threads import start_daemon
 
@@ -33,7 +33,7 @@ _MAX_LINE = 1 << 16
 
 
 def load_script(name: str) -> str:
-    """Return a script without its comments, because kubectl sends it in a URL."""
+    """Return a script without its comments, because kubectl may send it in a URL."""
     source = bundle.shell_script(f"statefulset/scripts/{name}").splitlines()
     return "\n".join(line.strip() for line in source if not line.lstrip().startswith("#"))
 
@@ -41,19 +41,22 @@ def load_script(name: str) -> str:
 class Exchange:
     """The input and output of a running script. kubectl is killed if nothing moves for `seconds`."""
 
-    def __init__(self, process: subprocess.Popen[bytes], marker: str, seconds: float) -> None:
-        self._process = process
-        self._input = cast(IO[bytes], process.stdin)
-        self._output = cast(IO[bytes], process.stdout)
-        self._marker = marker
+    def __init__(self, connection: Connection, seconds: float) -> None:
+        self._connection = connection
+        self._output = connection.output
+        self._marker = connection.marker
         self._moved_at = time.monotonic()
         self._has_ended = threading.Event()
         self.exit: int | None = None
         """The script's exit code, once its end marker has arrived."""
+        self.errors = ""
+        """The end of the errors of the script and of kubectl, once this is closed."""
         start_daemon(self._kill_if_stalled, seconds)
 
-    def begin(self) -> bool:
-        """Let the script begin. Return False if the connection has failed before, so that it has not run."""
+    def begin(self, request: Sequence[str]) -> bool:
+        """Let a script begin. Return False if the connection has failed before, so that it has not run."""
+        quoted = shlex.join(request).replace("\n", "'\"$newline\"'")
+        self.write(os.fsencode(f"\n{self._marker} {quoted}\n"))
         while received := self._output.readline(_MAX_LINE):
             if as_text(received).strip() == self._marker:
                 self.write(b"\n")
@@ -62,8 +65,8 @@ class Exchange:
 
     def write(self, data: bytes) -> None:
         with suppress(BrokenPipeError):  # The missing end marker reports that.
-            self._input.write(data)
-            self._input.flush()
+            self._connection.input.write(data)
+            self._connection.input.flush()
         self._moved_at = time.monotonic()
 
     def read(self, count: int) -> bytes:
@@ -79,20 +82,37 @@ class Exchange:
             elif line:
                 yield line
 
-    def close(self) -> None:
+    def read_rest(self) -> bytes:
+        """Return the exact output up to the end marker. All of it has to arrive within `seconds`."""
+        marker = self._marker.encode()
+        output = bytearray()
+        for line in self._output:
+            if line.startswith(marker) and line.endswith(b"\n"):
+                self.exit = int(line.removeprefix(marker))
+                break
+            output += line
+        return bytes(output.removesuffix(b"\n"))
+
+    def close(self) -> Connection | None:
+        """Return the connection if it can run another script, and close it otherwise."""
+        connection = self._connection
+        is_usable = self.exit == 0 and connection.await_errors()
         if self.exit is None:
-            self._process.kill()
-        self.write(b"\n")
-        with suppress(BrokenPipeError):
-            self._input.close()
-        self._process.wait()
-        self._output.close()
+            connection.process.kill()
+        if not is_usable:
+            self.write(b"\n")
+            connection.end()
+        self.errors = connection.take_errors()
         self._has_ended.set()
+        if is_usable:
+            return connection
+        connection.close()
+        return None
 
     def _kill_if_stalled(self, seconds: float) -> None:
         while not self._has_ended.wait(1):
             if time.monotonic() - self._moved_at > seconds:
-                self._process.kill()
+                self._connection.process.kill()
 
 
 @dataclass(frozen=True)
@@ -112,43 +132,75 @@ class PodShell:
             exchange.write(stdin)
             return list(exchange.lines())
 
+    def attempt(self, command: str, seconds: float) -> Result:
+        """Run a step's command without input, and return its result whatever the exit code."""
+        began = time.monotonic()
+        with self._running(f"exec < /dev/null\n{command}", (), seconds) as exchange:
+            stdout = exchange.read_rest()
+        result = self._record(command, exchange, began, stdout)
+        if exchange.exit is None:
+            found = last_error(result.stderr) or f"It has not ended within {seconds:.0f} s, or its connection was lost."
+            raise RemoteError(self.member, expected="the command runs in the pod", found=found, advice="Check the pod.")
+        return result
+
     @contextmanager
     def exchange(self, script: str, arguments: Sequence[str], seconds: float = _QUIET_SECONDS) -> Iterator[Exchange]:
         """Run a script while the block writes its input and reads its output."""
-        marker = f"requorum-end-{secrets.token_hex(8)}"
         source = load_script(script) if script.endswith(".sh") else script
-        path = ":".join(filter(None, (self.bin_dir, TOOLS_DIR)))
-        start = ["exec", "-i", self.pod, "-c", CONTAINER, "--"]
-        frame = [self.program, "-c", load_script("frame.sh"), "frame", marker, self.work_dir, path]
         began = time.monotonic()
-        with tempfile.TemporaryFile(buffering=0) as errors:
-            words = [*start, *frame, source, *arguments]
-            with closing(self._connect(words, marker, seconds, errors)) as exchange:
-                yield exchange
-                list(exchange.lines())
-            errors.seek(0)
-            stderr = as_text(errors.read()[-_MAX_LINE:])
-        shown = shlex.join(["kubectl", *start, script, *arguments])
-        code = TIMED_OUT if exchange.exit is None else exchange.exit
-        self.kubectl.record(self.member, Result(shown, code, "", stderr, round((time.monotonic() - began) * 1000)))
+        with self._running(source, arguments, seconds) as exchange:
+            yield exchange
+            list(exchange.lines())
+        self._record(shlex.join(["kubectl", *self._exec, script, *arguments]), exchange, began)
         expected = f"`{script}` succeeds in the pod {self.pod}"
         if exchange.exit is None:
-            found = lines("its output has no end marker", last_error(stderr))
+            found = lines("its output has no end marker", last_error(exchange.errors))
             advice = "The connection may have stalled, or the pod may be gone. Run the same command again."
             raise ConnectionLostError(self.member, expected=expected, found=found, advice=advice)
         if exchange.exit != 0:
-            found = last_error(stderr) or f"exit code {exchange.exit}"
+            found = last_error(exchange.errors) or f"exit code {exchange.exit}"
             advice = "Correct what the message names, and run the same command again."
             raise RemoteError(self.member, expected=expected, found=found, advice=advice)
 
-    def _connect(self, words: Sequence[str], marker: str, seconds: float, errors: IO[bytes]) -> Exchange:
-        """Start a script. If that keeps failing, the result has no output and `errors` says why."""
+    @property
+    def _exec(self) -> list[str]:
+        return ["exec", "-i", self.pod, "-c", CONTAINER, "--"]
+
+    def _record(self, shown: str, exchange: Exchange, began: float, stdout: bytes = b"") -> Result:
+        code = TIMED_OUT if exchange.exit is None else exchange.exit
+        milliseconds = round((time.monotonic() - began) * 1000)
+        result = Result(shown, code, as_text(stdout), exchange.errors, milliseconds, stdout_bytes=stdout)
+        self.kubectl.record(self.member, result)
+        return result
+
+    @contextmanager
+    def _running(self, source: str, arguments: Sequence[str], seconds: float) -> Iterator[Exchange]:
+        """Start a script. If that keeps failing, the exchange has no output and its errors say why."""
+        path = ":".join(filter(None, (self.bin_dir, TOOLS_DIR)))
+        request = [self.work_dir, path, source, *arguments]
         backoff = self.kubectl.backoff()
-        while not (exchange := Exchange(self.kubectl.start(words, errors), marker, seconds)).begin():
-            errors.seek(0)
-            if not (is_transient_exec(as_text(errors.read()), is_repeatable=True) and backoff.pause()):
-                break
-            exchange.close()
-            errors.seek(0)
-            errors.truncate()
-        return exchange
+        idle = self.kubectl.idle.take(self.pod)
+        while True:
+            connection = idle or self._connect()
+            exchange = Exchange(connection, seconds)
+            try:
+                if exchange.begin(request) or not (idle or _may_connect_again(connection, backoff)):
+                    yield exchange
+                    return
+            finally:
+                if usable := exchange.close():
+                    self.kubectl.idle.keep(self.pod, usable)
+            idle = None
+
+    def _connect(self) -> Connection:
+        marker = f"requorum-end-{secrets.token_hex(8)}"
+        words = [*self._exec, self.program, "-c", load_script("frame.sh"), "frame", marker]
+        with ExitStack() as on_error:
+            errors = on_error.enter_context(tempfile.TemporaryFile(buffering=0))
+            connection = Connection(self.kubectl.start(words, errors), marker, errors)
+            on_error.pop_all()
+        return connection
+
+
+def _may_connect_again(failed: Connection, backoff: Backoff) -> bool:
+    return is_transient_exec(failed.read_errors(), is_repeatable=True) and backoff.pause()

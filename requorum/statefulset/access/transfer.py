@@ -10,14 +10,14 @@ import hashlib
 import math
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import partial
+from functools import cache
+from itertools import islice
 from pathlib import Path
 from typing import NoReturn
 
 from requorum import progress
-from requorum.backups.format import sha256_of
 from requorum.remote import CONTROL_NODE_LABEL
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.temp_dir import LocalDiskFullError
@@ -25,6 +25,9 @@ from requorum.statefulset.access.shell import Exchange, PodShell
 
 BLOCK_SIZE = 4_000_000
 """A WAL segment has exactly 16 blocks, most of which are usually zeros."""
+_BLOCKS_AHEAD = 16
+"""The pod gets the checksums of this many blocks in advance, so that both sides hash at the same time."""
+_UPLOAD_BYTES = 1 << 18
 _FILE_NAME = re.compile(r"\w[\w.-]*", re.ASCII)
 
 
@@ -41,15 +44,13 @@ def fetch_directories(shell: PodShell, directories: Mapping[str, str], into: Pat
     Raises:
         RemoteError: The copy is incomplete, or the control node's disk is full.
     """
-    arguments = [str(BLOCK_SIZE), hashlib.sha256(bytes(BLOCK_SIZE)).hexdigest()]
+    arguments = [str(BLOCK_SIZE), _hash_zeros(BLOCK_SIZE)]
     with writing_locally(into):
         for label, directory in directories.items():
             (into / label).mkdir(mode=0o700, parents=True, exist_ok=True)
             arguments += [label, directory]
         earlier = {f"{label}/{path.name}" for label in directories for path in (into / label).iterdir()}
-        known = [block for name in earlier for block in _list_blocks(into, name)]
         with progress.task(title, shell.member) as task, shell.exchange("send.sh", arguments) as exchange:
-            exchange.write(" ".join(known).encode() + b"\n")
             receiver = _Receiver(shell.member, into, directories, task)
             for line in exchange.lines():
                 receiver.take(line, exchange)
@@ -59,10 +60,20 @@ def fetch_directories(shell: PodShell, directories: Mapping[str, str], into: Pat
     return receiver.changed
 
 
-def _list_blocks(directory: Path, name: str) -> Iterator[str]:
-    with (directory / name).open("rb") as file:
-        for number, block in enumerate(iter(partial(file.read, BLOCK_SIZE), b"")):
-            yield f"{name}:{number}:{hashlib.sha256(block).hexdigest()}"
+def _hash_blocks(path: Path, known_length: int, length: int) -> Iterator[str]:
+    """Yield the checksum of each block of a copy, or nothing for the blocks beyond `known_length`."""
+    for offset in range(0, length, BLOCK_SIZE):
+        if offset >= known_length:
+            yield ""
+            continue
+        with path.open("rb") as file:
+            block = os.pread(file.fileno(), BLOCK_SIZE, offset)
+        yield _hash_zeros(BLOCK_SIZE) if block == bytes(BLOCK_SIZE) else hashlib.sha256(block).hexdigest()
+
+
+@cache
+def _hash_zeros(length: int) -> str:
+    return hashlib.sha256(bytes(length)).hexdigest()
 
 
 class _Receiver:
@@ -74,20 +85,23 @@ class _Receiver:
         self._labels = labels
         self._task = task
         self._name = ""
-        self._is_new = False
+        self._known_length = 0
+        self._checksums: Iterator[str] = iter(())
         self._pending_lines = 0
         self.files: set[str] = set()
         self.changed: set[str] = set()
 
     def take(self, line: str, exchange: Exchange) -> None:
         self._pending_lines -= 1
+        checksums_due = 1
         match line.split():
             case ["file", name, length]:
                 self._begin_file(name, int(length))
+                checksums_due = _BLOCKS_AHEAD
             case ["same", _]:
                 self._task.advance(BLOCK_SIZE)
             case ["zeros", number]:
-                if not self._is_new:  # A new file is sparse.
+                if int(number) * BLOCK_SIZE < self._known_length:  # The rest of the file is sparse.
                     self._write(int(number), bytes(BLOCK_SIZE))
             case ["block", number, length, checksum]:
                 block = exchange.read(min(int(length), BLOCK_SIZE))
@@ -96,6 +110,8 @@ class _Receiver:
                 self._write(int(number), block)
             case _:
                 self._fail("The pod has sent something other than a block.")
+        for checksum in islice(self._checksums, checksums_due):
+            exchange.write(f"{checksum}\n".encode())
 
     def require_complete(self) -> None:
         if self._pending_lines:
@@ -107,9 +123,12 @@ class _Receiver:
             self._fail(f"The pod has sent a file with the name {name!r}.")
         path = self._into / name
         self._name = name
-        self._is_new = not path.exists()
         path.touch(mode=0o600)
+        self._known_length = path.stat().st_size
         os.truncate(path, length)
+        if length != self._known_length:
+            self.changed.add(name)
+        self._checksums = _hash_blocks(path, self._known_length, length)
         self.files.add(name)
         self._pending_lines += 1 + math.ceil(length / BLOCK_SIZE)
 
@@ -128,14 +147,28 @@ class _Receiver:
 def upload(shell: PodShell, source: Path, to: str, title: str) -> None:
     """Copy a file into a pod. Raises RemoteError."""
     length = source.stat().st_size
-    with source.open("rb") as file, progress.task(title, shell.member, length) as task:
-        checksum = sha256_of(file)
-        file.seek(0)
-        seconds = progress.seconds_for(length, base=120)
-        with shell.exchange("receive.sh", [to, str(length), checksum], seconds) as exchange:
-            while block := file.read(BLOCK_SIZE):
-                exchange.write(block)
-                task.advance(len(block))
+    digest = hashlib.sha256()
+    with shell.exchange("receive.sh", [to, str(length)], progress.seconds_for(length, base=120)) as exchange:
+        for block in _read_blocks(source, title, shell.member):
+            digest.update(block)
+            exchange.write(block)
+        for _ in exchange.lines():
+            exchange.write(f"{digest.hexdigest()}\n".encode())
+
+
+def restore_snapshot(shell: PodShell, snapshot: Path, flags: Sequence[str]) -> None:
+    """Upload a snapshot, and restore it with the image's own tool, which verifies its checksum. Raises RemoteError."""
+    length = snapshot.stat().st_size
+    with shell.exchange("restore.sh", [str(length), *flags], progress.seconds_for(length, base=120)) as exchange:
+        for block in _read_blocks(snapshot, "Upload the snapshot", shell.member):
+            exchange.write(block)
+
+
+def _read_blocks(source: Path, title: str, member: str) -> Iterator[bytes]:
+    with source.open("rb") as file, progress.task(title, member, source.stat().st_size) as task:
+        while block := file.read(_UPLOAD_BYTES):
+            yield block
+            task.advance(len(block))
 
 
 @contextmanager

@@ -6,11 +6,11 @@ import os
 import shlex
 import shutil
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
-from requorum import progress
 from requorum.backups.format import sha256_of
 from requorum.backups.snapshot_file import SnapshotError
 from requorum.changes.base import ChangeFailedError
@@ -18,7 +18,7 @@ from requorum.etcd.bump import restore_flags
 from requorum.salvage.output import OutputError
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
-from requorum.statefulset.access.transfer import upload, writing_locally
+from requorum.statefulset.access.transfer import restore_snapshot, writing_locally
 from requorum.statefulset.changes.base import ClusterChange, Transfer
 from requorum.statefulset.changes.pods import require_stopped
 from requorum.statefulset.data.copies import Directories, fetch_volume, list_volume
@@ -47,8 +47,7 @@ class MoveFiles(ClusterChange):
 
     def apply(self, session: Session) -> None:
         shell = session.maintenance_shell(self.workload, self.host)
-        if shell.pod != self.host:
-            require_stopped(session, self.host)
+        require_stopped(session, self.host)
         shell.run("files.sh", self.verb, *self.directories.arguments)
 
 
@@ -69,11 +68,16 @@ class FetchVolume(Transfer):
             if self.earlier.exists():
                 shutil.move(self.earlier, self.to)
             fetch_volume(shell, list_volume(shell, self.directories), self.to)
-            with (self.to / CHECKSUMS).open("w") as checksums:
-                for path in sorted(self.to.glob("member/*/*")):
-                    with path.open("rb") as file:
-                        checksums.write(f"{sha256_of(file)}  {path.relative_to(self.to)}\n")
-                        os.fsync(file.fileno())
+            paths = sorted(self.to.glob("member/*/*"))
+            with ThreadPoolExecutor() as pool, (self.to / CHECKSUMS).open("w") as checksums:
+                for path, checksum in zip(paths, pool.map(_sync_and_hash, paths), strict=True):
+                    checksums.write(f"{checksum}  {path.relative_to(self.to)}\n")
+
+
+def _sync_and_hash(path: Path) -> str:
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
+        return sha256_of(file)
 
 
 @dataclass(frozen=True)
@@ -144,8 +148,5 @@ class StageSnapshot(Transfer):
         if rebuild is None or rebuild.restored is None:
             raise ChangeFailedError("The marker does not describe the snapshot.")
         shell = session.maintenance_shell(self.workload, self.host)
-        uploaded = f"{shell.work_dir}/snapshot.db"
         shell.run("files.sh", "clear", *self.directories.arguments)
-        upload(shell, self.snapshot, uploaded, "Upload the snapshot")
-        seconds = progress.seconds_for(rebuild.restored.size, base=120)
-        shell.run("restore.sh", uploaded, *self._flags, *restore_flags(rebuild.restored.bump), seconds=seconds)
+        restore_snapshot(shell, self.snapshot, [*self._flags, *restore_flags(rebuild.restored.bump)])

@@ -1,7 +1,10 @@
 #!/bin/sh
-# Restore a snapshot with the image's own tool, and remove the snapshot.
-# Usage: restore.sh SNAPSHOT [FLAG...]
+# Restore the snapshot in the input with the image's own tool. That refuses it unless it matches the SHA-256 at its end.
+# Usage: restore.sh SIZE [FLAG...]
 set -eu
+snapshot=$WORK/snapshot.db
+trap 'rm -f "$snapshot"' EXIT
+head -c "$1" > "$snapshot"
+shift
 tool=$(command -v etcdutl || command -v etcdctl)
-env -i ETCDCTL_API=3 "$tool" snapshot restore "$@"
-rm "$1"
+env -i ETCDCTL_API=3 "$tool" snapshot restore "$snapshot" "$@"

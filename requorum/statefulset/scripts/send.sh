@@ -1,12 +1,12 @@
 #!/bin/sh
 # Send the files of some directories in blocks, each with its checksum.
-# The first line of the input lists the blocks that the receiver has. Those and the blocks of zeros are only announced.
+# The input has a line for each block of an announced file: the checksum of the receiver's copy, or nothing.
+# The blocks that it has, and those of zeros, are only announced.
 # Usage: send.sh BLOCK_SIZE SUM_OF_ZEROS [LABEL DIRECTORY]...
 set -eu
 block_size=$1
 zeros=$2
 shift 2
-read -r known
 block=$WORK/block.$$
 trap 'rm -f "$block"' EXIT
 
@@ -20,12 +20,19 @@ send_file() {
             cat "$WORK/errors" >&2
             exit 1
         }
-        sum=$(sha256sum < "$block")
-        sum=${sum%% *}
-        case " $known " in
-            *" $1:$number:$sum "*) echo "same $number" ;;
-            *) send_block ;;
-        esac
+        # Comparing is much faster than hashing. An image whose cmp cannot do that hashes every block.
+        if cmp -s -n "$block_size" "$block" /dev/zero 2> /dev/null; then
+            sum=$zeros
+        else
+            sum=$(sha256sum < "$block")
+            sum=${sum%% *}
+        fi
+        read -r known
+        if [ "$sum" = "$known" ]; then
+            echo "same $number"
+        else
+            send_block
+        fi
         number=$((number + 1))
     done
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -40,4 +41,5 @@ def shell(tmp_path, monkeypatch, fake_program, records):
     fake_program("sync", "")  # The real one waits for whatever else this machine writes.
     monkeypatch.setenv("FAKE_ARGUMENTS", str(tmp_path / "arguments"))
     (tmp_path / "work").mkdir()
-    return PodShell(Kubectl(TARGET, records.append), "etcd-0", "etcd-0", work_dir=str(tmp_path / "work"))
+    with closing(Kubectl(TARGET, records.append)) as kubectl:
+        yield PodShell(kubectl, "etcd-0", "etcd-0", work_dir=str(tmp_path / "work"))

@@ -22,7 +22,7 @@ shift
 
 case ${FAKE_FAULT:-} in
     "") exec "$@" ;;
-    truncate-before:*) sed -u 2q | "$@" | sed -u "/^${FAKE_FAULT#*:}/,\$d" ;;
+    truncate-before:*) { { "$@" <&3 & } | sed -u "/^${FAKE_FAULT#*:}/Q"; } 3<&0 ;;
     output:*) "$@" | sed -u "${FAKE_FAULT#*:}" ;;
     input:*) sed -u "${FAKE_FAULT#*:}" | "$@" ;;
 esac

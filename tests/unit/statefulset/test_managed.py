@@ -129,7 +129,7 @@ def test_an_exec_is_repeated_only_if_that_is_safe_and_useful(fake_program, recor
 
 def test_a_script_runs_once_although_its_first_connection_is_reset(shell, fake_program, tmp_path):
     kubectl = f'sh {Path(__file__).with_name("fake_kubectl.sh")} "$@"'
-    reset = f'{kubectl} < /dev/null > /dev/null; echo "{RESET}" >&2; exit 1'
+    reset = f'sed -u 2q | {kubectl} > /dev/null; echo "{RESET}" >&2; exit 1'
     fake_program("kubectl", f'mkdir "$0.called" 2> /dev/null || exec {kubectl}; {reset}')
     assert shell.run('echo ran >> "$1"; cat "$1"', str(tmp_path / "runs")) == ["ran"]
 

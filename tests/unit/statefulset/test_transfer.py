@@ -25,6 +25,7 @@ def fetch(shell, tmp_path, monkeypatch):
     def fetch_with(fault=""):
         listing = list_volume(shell, Directories(f"{tmp_path}/data", "", f"{tmp_path}/own", f"{tmp_path}/own"))
         monkeypatch.setenv("FAKE_FAULT", fault)
+        shell.kubectl.idle.close()
         return fetch_volume(shell, listing, tmp_path / "copy")
 
     return fetch_with
@@ -42,6 +43,21 @@ def test_an_earlier_copy_is_brought_up_to_date(fetch, tmp_path):
     write_tree(tmp_path / "copy", FILES | {"member/wal/0-0.wal": b"x" * 4 * BLOCK, "member/wal/purged.wal": b"x"})
     assert fetch() == {"wal/0-0.wal"}
     assert read_tree(tmp_path / "copy") == FILES
+
+
+@pytest.mark.parametrize("has_cmp", [True, False])
+def test_only_the_blocks_that_differ_are_sent(fetch, tmp_path, fake_program, has_cmp):
+    if not has_cmp:
+        fake_program("cmp", "exit 127")
+    blocks = [b"%03d\n" % number * (BLOCK // 4) for number in range(40)]
+    write_tree(tmp_path / "copy", FILES | {"member/snap/db": b"".join(blocks)})
+    blocks[30] = b"new\n" * (BLOCK // 4)
+    blocks[31] = bytes(BLOCK)
+    files = FILES | {"member/snap/db": b"".join(blocks) + bytes(BLOCK + 1)}
+    write_tree(tmp_path / "data", files)
+    assert fetch(f"output:/^block /w {tmp_path}/sent") == {"snap/db"}
+    assert read_tree(tmp_path / "copy") == files
+    assert [line.split()[1] for line in (tmp_path / "sent").read_text().splitlines()] == ["30", "41"]
 
 
 @pytest.mark.parametrize("line", ["file snap", "secret", "file wal"])
@@ -85,6 +101,26 @@ def test_an_upload_gets_its_name_only_if_it_is_intact(shell, tmp_path, monkeypat
     source.write_bytes(b"\0value\n")
     transfer.upload(shell, source, f"{tmp_path}/pod/intact", "Upload")
     monkeypatch.setenv("FAKE_FAULT", "input:s/value/valve/")
+    shell.kubectl.idle.close()
     with pytest.raises(RemoteError, match="checksum"):
         transfer.upload(shell, source, f"{tmp_path}/pod/corrupted", "Upload")
     assert read_tree(tmp_path / "pod") == {"intact": b"\0value\n"}
+
+
+def test_an_upload_that_cannot_be_written_gets_no_name(shell, tmp_path, fake_program):
+    source = tmp_path / "snapshot"
+    source.write_bytes(b"value")
+    fake_program("tee", 'touch "$1"; cat; exit 1')
+    with pytest.raises(RemoteError):
+        transfer.upload(shell, source, f"{tmp_path}/pod/full", "Upload")
+    assert read_tree(tmp_path / "pod") == {}
+
+
+def test_a_snapshot_that_the_images_tool_refuses_is_removed(shell, tmp_path, fake_program):
+    source = tmp_path / "snapshot"
+    source.write_bytes(b"\0value\n")
+    fake_program("etcdutl", f'/bin/cp "$3" {tmp_path}/seen; shift 3; echo "expected sha256, with $*" >&2; exit 1')
+    with pytest.raises(RemoteError, match="expected sha256, with --name=etcd-0"):
+        transfer.restore_snapshot(shell, source, ["--name=etcd-0"])
+    assert (tmp_path / "seen").read_bytes() == source.read_bytes()
+    assert read_tree(tmp_path / "work") == {}
