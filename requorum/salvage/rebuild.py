@@ -64,19 +64,22 @@ def rebuild(
     *,
     rescue: bool,
     losses: Sequence[str] = (),
+    prepared: Replay | None = None,
 ) -> Rebuilt:
     """Return a database that works, as far as `etcd` can show that. Raises SnapshotError and LocalDiskFullError.
 
     Args:
         losses: What the result may lack for reasons that `sources` does not know.
+        prepared: What `sources` has already chosen for this request, after its `write_base`.
     """
-    chosen = sources.rescue() if rescue else sources.choose(target)
+    chosen = prepared or (sources.rescue() if rescue else sources.choose(target))
     while True:
         chosen = replace(chosen, losses=(*chosen.losses, *sources.describe_unrelated(chosen), *losses))
         needed = decisions_for(chosen)
         if (decided | needed) != decided:
             raise _undecided(chosen, decided, f"{advice.command(RESCUE if rescue else target)} {needed}")
-        chosen = sources.write_base(chosen)
+        if prepared is None:
+            chosen = sources.write_base(chosen)
         try:
             return _carry_out(chosen, find_writer(chosen, sources.provider), etcd, into)
         except SnapshotError as error:
@@ -86,6 +89,7 @@ def rebuild(
                 remedy = lines(error.problem.remedy, chosen.alternative)
                 raise SnapshotError(replace(error.problem, remedy=remedy)) from None
             chosen = sources.choose_other(chosen, target, error)
+            prepared = None
 
 
 def _carry_out(chosen: Replay, wrote: str, etcd: LocalSandbox | None, into: Path) -> Rebuilt:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack, closing
 from functools import cached_property
 from itertools import combinations
 
 from requorum.backups.snapshot_file import SnapshotError, read_users
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.facts.host import MissingFactError
+from requorum.facts.state.api import Hash
 from requorum.plugin.steps.step import note
 from requorum.problems import Problem
 from requorum.remote import temp_directory
+from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.data.compaction import compact_snapshot
 from requorum.statefulset.data.copies import Copies
@@ -30,10 +33,11 @@ class StoppedVolumes:
 
     def __init__(self, run: StatefulSetRun) -> None:
         self._run = run
-        self._copies = Copies(run.backup_folder)
+        self._cleanup = ExitStack()
+        self._copies = self._cleanup.enter_context(closing(Copies(run.backup_folder)))
 
     def close(self) -> None:
-        self._copies.close()
+        self._cleanup.close()
 
     def check_loss(self) -> list[Problem]:
         """Return a problem if they lose more than was confirmed. Clients may have written until the members stopped."""
@@ -58,6 +62,7 @@ class StoppedVolumes:
         snapshot = self._ingredients.write(
             PodSandbox(shell, run.version), self._forecast, run.snapshot_path, run.work.patroni
         )
+        self._ingredients.close()  # Its temporary files can be as large as the snapshot.
         if run.work.compacts_snapshot:
             snapshot = compact_snapshot(snapshot, PodSandbox(shell, run.version))
         users = read_users(snapshot)
@@ -77,9 +82,10 @@ class StoppedVolumes:
             name: self._copies.inspect(name) for name in run.rebuild.fetched if name not in run.rebuild.discarded
         }
         written = {name: volume for name, volume in volumes.items() if volume.has_writes}
-        return Ingredients(
+        ingredients = Ingredients(
             self._copies, written, run.given, run.request.to_revision, run.inventory.decisions, run.version
         )
+        return self._cleanup.enter_context(closing(ingredients))
 
     @cached_property
     def _forecast(self) -> Forecast:
@@ -98,11 +104,10 @@ def compare_with_snapshot(run: StatefulSetRun, member: str) -> list[Problem]:
     """Return a problem unless a member has the snapshot's keys, and note the result. Raises RemoteError."""
     restored = read_restored(run)
     workload = run.survey.workload
-    etcdctl = run.session.etcdctl(workload, member)
-    status = etcdctl.status()
-    is_same = f"{status.cluster_id:x}" == restored.cluster_id and status.revision >= restored.revision
+    answer = _ask_for_hash(run.session.etcdctl(workload, member), restored)
+    is_same = answer is not None and f"{answer.cluster_id:x}" == restored.cluster_id
     # After some compactions, etcd's hash differs although the keys do not.
-    if is_same and etcdctl.hash(restored.revision, restored.size) not in restored.hashes:
+    if answer and is_same and answer.value not in restored.hashes:
         with temp_directory() as work:
             digest = digest_keys(run.session.fetch_snapshot(workload, member, work), restored.revision)
         if not digest:
@@ -118,3 +123,14 @@ def compare_with_snapshot(run: StatefulSetRun, member: str) -> list[Problem]:
         "the file backup/snapshot.db from the reports of this recovery."
     )
     return [Problem("member-differs-from-snapshot", member, summary, remedy)]
+
+
+def _ask_for_hash(etcdctl: Etcdctl, restored: Restored) -> Hash | None:
+    """Return a member's hash at the snapshot's revision; None if it has none because its data is from elsewhere."""
+    try:
+        return etcdctl.hash(restored.revision, restored.size)
+    except EtcdctlError:
+        status = etcdctl.status()
+        if f"{status.cluster_id:x}" == restored.cluster_id and status.revision >= restored.revision:
+            raise
+        return None

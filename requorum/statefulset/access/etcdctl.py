@@ -17,7 +17,7 @@ from requorum.diagnosis.wording import lines
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.shell import PROBE
-from requorum.facts.state.api import MemberList, Status, denial_in, parse_hash, parse_list, parse_status
+from requorum.facts.state.api import Hash, MemberList, Status, denial_in, parse_hash, parse_list, parse_status
 from requorum.inventory import EtcdAuth
 from requorum.procedures.backup.verification import read_saved_snapshot
 from requorum.remote import RemoteError
@@ -107,16 +107,16 @@ class Etcdctl:
         words = ["get", "", "--from-key", "--keys-only", "--limit=1"]
         return self._query(lambda output: int(json.loads(output).get("count", 0)), *words, seconds=30)
 
-    def hash(self, revision: int, database_size: int) -> int:
-        """Return the hash of the keys up to a revision."""
+    def hash(self, revision: int, database_size: int) -> Hash:
+        """Return the hash of the keys up to a revision. etcd refuses one that it has not reached."""
         seconds = int(progress.seconds_for(database_size))
         try:
-            return self._query(parse_hash, "endpoint", "hashkv", f"--rev={revision}", seconds=seconds).value
+            return self._query(parse_hash, "endpoint", "hashkv", f"--rev={revision}", seconds=seconds)
         except EtcdctlError as error:
             if "compacted" not in error.found:
                 raise
         # Some versions refuse the revision of the last compaction, even if it is the present one.
-        return self._query(parse_hash, "endpoint", "hashkv", seconds=seconds).value
+        return self._query(parse_hash, "endpoint", "hashkv", seconds=seconds)
 
     def fetch_snapshot(self, shell: PodShell, into: Path) -> Snapshot:
         """Have one of Requorum's pods save a snapshot of this member, and verify its copy. Raises RemoteError."""

@@ -135,7 +135,7 @@ class Surveyor:
             if replica.fingerprint and replica.key_count is None:
                 replica = replace(replica, key_count=etcdctl.count_keys())
             revision = min(newest, replica.revision)
-            value = etcdctl.hash(revision, status.db_bytes)
+            value = etcdctl.hash(revision, status.db_bytes).value
         except EtcdctlError as error:
             if error.obstacle is Obstacle.NO_SHELL:
                 fingerprint = Fingerprint(status.cluster_id, min(newest, replica.revision), hash=None)

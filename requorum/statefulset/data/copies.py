@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -21,6 +22,7 @@ from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.volume import Listing, Volume, parse_listing
 
 _NEW_DATABASE_BYTES = 64 << 10
+_LONGEST_MATCH = 64
 
 
 @dataclass(frozen=True)
@@ -104,8 +106,8 @@ class Copies:
         """Return the pods whose copies may have v2 keys or users. As on hosts, a deleted key can still count."""
         names = []
         for member in sorted(self.directory.glob("*/member")):
-            has_nodes = any(re.search(V2_NODE.encode(), path.read_bytes()) for path in member.glob("snap/*.snap"))
-            if has_nodes or any(re.search(V2_WRITE.encode(), path.read_bytes()) for path in member.glob("wal/*.wal")):
+            has_nodes = any(_has_match(path, V2_NODE) for path in member.glob("snap/*.snap"))
+            if has_nodes or any(_has_match(path, V2_WRITE) for path in member.glob("wal/*.wal")):
                 names.append(member.parent.name)
         return names
 
@@ -133,6 +135,15 @@ class Copies:
             usage=database.usage,
             alarms=frozenset(alarm.kind for alarm in database.summary.alarms) if database.summary else frozenset(),
         )
+
+
+def _has_match(path: Path, pattern: str) -> bool:
+    search = re.compile(pattern.encode()).search
+    with path.open("rb") as file:
+        for offset in range(0, path.stat().st_size, BLOCK_SIZE):
+            if search(os.pread(file.fileno(), BLOCK_SIZE + _LONGEST_MATCH, offset)):
+                return True
+    return False
 
 
 def _may_have_writes(inspection: Inspection) -> bool:

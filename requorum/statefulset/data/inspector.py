@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -161,7 +161,7 @@ class VolumeInspector:
             ingredients = Ingredients(
                 self._copies, volumes, self.given, self._request.to_revision, decisions, self.version
             )
-            with refusing():
+            with refusing(), closing(ingredients):
                 self._forecasts[key] = ingredients.forecast(is_serving=is_serving)
         return self._forecasts[key]
 

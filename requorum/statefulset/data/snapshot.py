@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 
 from requorum.backups.key_store import with_bump_record
@@ -24,7 +25,7 @@ from requorum.salvage.local_etcd import LocalSandbox
 from requorum.salvage.output import listing_beside, write_output
 from requorum.salvage.paths import PathProvider
 from requorum.salvage.rebuild import clear_alarms, decisions_for, rebuild
-from requorum.salvage.sources import Sources, find_writer
+from requorum.salvage.sources import Replay, Sources, find_writer
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.login import predict_users
 from requorum.statefulset.data.patroni import remove_stale_keys
@@ -47,7 +48,7 @@ def refusing() -> Iterator[None]:
 
 @dataclass(frozen=True)
 class Ingredients:
-    """What the snapshot is made from. The methods raise SnapshotError and RemoteError."""
+    """What the snapshot is made from. Close it afterwards. The methods raise SnapshotError and RemoteError."""
 
     copies: Copies
     volumes: Mapping[str, Volume]
@@ -57,6 +58,10 @@ class Ingredients:
     decisions: Decisions
     version: str
     """That of the image's etcd."""
+    _cleanup: ExitStack = field(default_factory=ExitStack, init=False)
+
+    def close(self) -> None:
+        self._cleanup.close()
 
     def forecast(self, *, is_serving: bool) -> Forecast:
         forecast = self._forecast_restore(self._as_it_is) if self._as_it_is else self._forecast_salvage()
@@ -77,10 +82,18 @@ class Ingredients:
                 database, _ = clear_alarms(self._as_it_is, work)
                 sandbox.try_out(database)
             else:
-                sources = cleanup.enter_context(closing(self._open_sources()))
                 accepted = self.decisions | Decisions(accept_loss=bool(forecast.losses))
                 is_rescue = self.to_revision == RESCUE
-                made = rebuild(sources, self._target, sandbox, RECOVERY, work, accepted, rescue=is_rescue)
+                made = rebuild(
+                    self._sources,
+                    self._target,
+                    sandbox,
+                    RECOVERY,
+                    work,
+                    accepted,
+                    rescue=is_rescue,
+                    prepared=self._prepared,
+                )
                 database = made.database
                 if made.chosen.rescue and summarize(made.chosen.rescue).has_list:
                     cleanup.enter_context(listing_beside(path, list_uncertain(made.chosen.rescue)))
@@ -98,9 +111,20 @@ class Ingredients:
     def _target(self) -> int | None:
         return int(self.to_revision) if self.to_revision.isdecimal() else None
 
-    def _open_sources(self) -> Sources:
+    @cached_property
+    def _sources(self) -> Sources:
         inputs = [self.copies.input(name) for name in self.volumes]
-        return Sources(PathProvider(inputs, RECOVERY, self.version, self.decisions.survivor), self.given)
+        sources = Sources(PathProvider(inputs, RECOVERY, self.version, self.decisions.survivor), self.given)
+        return self._cleanup.enter_context(closing(sources))
+
+    @cached_property
+    def _chosen(self) -> Replay:
+        return self._sources.rescue() if self.to_revision == RESCUE else self._sources.choose(self._target)
+
+    @cached_property
+    def _prepared(self) -> Replay:
+        """The choice with its base as a file. Only that shows whose keys a rescue or a rewind has."""
+        return self._sources.write_base(self._chosen)
 
     def _require_release(self, wrote: str) -> None:
         if release_of(self.version) < release_of(wrote):
@@ -140,15 +164,13 @@ class Ingredients:
         if not self.volumes and not self.given:
             problem = Problem("no-usable-data", "", "No volume has any data.", evidence=Evidence.MISSING_DATA)
             raise SnapshotError(problem.offering(REBUILD, "Restore a backup or a snapshot with `--restore SNAPSHOT`."))
-        with closing(self._open_sources()) as sources:
-            chosen = sources.rescue() if self.to_revision == RESCUE else sources.choose(self._target)
-            unrelated = sources.describe_unrelated(chosen)
-            chosen = replace(chosen, losses=(*chosen.losses, *unrelated))
-            self._require_release(find_writer(chosen, sources.provider))
-            chosen = sources.write_base(chosen)  # Only then does a rescue or a rewind show whose keys it has.
-            patroni = find_after_replay(chosen.base.patroni if chosen.base else (), chosen.entries)
-            users = predict_users(chosen.base, chosen.entries, self.version)
-            figures = summarize(chosen.rescue).describe() if chosen.rescue else ()
+        sources = self._sources
+        unrelated = sources.describe_unrelated(self._chosen)
+        self._require_release(find_writer(self._chosen, sources.provider))
+        chosen = replace(self._prepared, losses=(*self._prepared.losses, *unrelated))
+        patroni = find_after_replay(chosen.base.patroni if chosen.base else (), chosen.entries)
+        users = predict_users(chosen.base, chosen.entries, self.version)
+        figures = summarize(chosen.rescue).describe() if chosen.rescue else ()
         # Intact volumes lack only what the others alone had. As on hosts, the confirmation is enough for that.
         is_damaged = any(volume.damage for volume in self.volumes.values())
         needs_flags = is_damaged or chosen.rescue or self.to_revision or unrelated

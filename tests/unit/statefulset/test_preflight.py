@@ -10,6 +10,7 @@ import pytest
 from requorum.decisions import UNDECIDED, Decisions
 from requorum.statefulset.access.manifests import own_pod
 from requorum.statefulset.access.pod_files import read_clock
+from requorum.statefulset.access.transfer import BLOCK_SIZE
 from requorum.statefulset.access.whole_claims import describe_path, mount_whole_claims
 from requorum.statefulset.data.copies import Copies, Directories, list_volume
 from requorum.statefulset.data.nearby import read_nearby_data
@@ -77,6 +78,7 @@ def test_a_reader_sees_beyond_a_sub_path():
     ("file", "content", "is_lost"),
     [
         ("wal/0.wal", b"\x12\x03PUT\x1a\x04/1/a", True),
+        pytest.param("wal/0.wal", bytes(BLOCK_SIZE - 3) + b"\x12\x03PUT\x1a\x04/1/a", True, id="across blocks"),
         ("wal/0.wal", b"\x12\x03PUT\x1a\x0a/0/version", False),
         ("snap/0.snap", b'{"Path":"/1/a"}', True),
         ("snap/0.snap", b'{"Path":"/1"}', False),
