@@ -7,9 +7,11 @@ import re
 import signal
 import threading
 from contextlib import contextmanager, suppress
+from functools import partial
 
 import pytest
 
+from lab import wait
 from lab.errors import LabError
 from lab.statefulset import faults
 from tests.rehearsal.statefulset.user import User, begins
@@ -19,6 +21,16 @@ pytestmark = [pytest.mark.rehearsal, pytest.mark.full]
 
 def lose_quorum(etcd):
     faults.empty_volume(etcd, 1, 2)
+    etcd.wait_down(1, 2)
+
+
+def await_outage_after_abort(user):
+    """An emptied member that has restarted just as the rebuild stopped the survivor has a WAL, and is emptied again."""
+    etcd = user.etcd
+    for member in (1, 2):
+        if any(user.directory.glob(f"*/*/*/backup/etcd-{member}/member/wal/*.wal")):
+            wait.until(partial(etcd.is_serving, member), "the member with a WAL has joined", within=120, every=0.5)
+            faults.empty_volume(etcd, member)
     etcd.wait_down(1, 2)
 
 
@@ -74,7 +86,7 @@ def test_a_rebuild_is_rolled_back_from_another_machine(deploy, tmp_path):
     user.assert_nothing_left()
     assert (etcd.volume(0) / "wal" / old_wal.name).stat().st_ino == inode
     assert [path for member in etcd.members for path in etcd.volume(member).glob("requorum-*")] == []
-    etcd.wait_down(1, 2)
+    await_outage_after_abort(user)
 
 
 @contextmanager

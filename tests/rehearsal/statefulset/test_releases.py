@@ -11,7 +11,7 @@ import pytest
 from lab.statefulset import faults
 from requorum.audit.integrity.verify import Status
 from tests.rehearsal.released_runs import Release, assert_fully_readable, sampled
-from tests.rehearsal.statefulset.test_interruptions import lose_quorum, remove_one
+from tests.rehearsal.statefulset.test_interruptions import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import PROJECT, User, begins
 from tests.releases import SIXTH
 
@@ -63,7 +63,7 @@ def test_a_rebuild_that_the_release_began_is_aborted_or_resumed(user: User, rele
     for member in etcd.members:
         assert list(etcd.volume(member).glob("requorum-*")) == []
 
-    etcd.wait_down(1, 2)
+    await_outage_after_abort(user)
     user.kill(user.recover_until(has_installed_survivor))
     assert_resumed(user, release)
 
