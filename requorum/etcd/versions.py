@@ -25,6 +25,8 @@ class Capabilities:
     """It is newer than every rehearsed version, so changes need `--allow-untested-version`."""
     has_hashkv: bool
     """`etcdctl endpoint hashkv` exists."""
+    hashes_compacted_revision: bool
+    """`endpoint hashkv --rev` accepts the revision of the last compaction."""
     moves_leader: bool
     """`etcdctl move-leader` exists."""
     health_needs_all_members: bool
@@ -88,6 +90,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "supported": (_Range(OLDEST),),
     "untested": (_Range((NEWEST_REHEARSED[0], NEWEST_REHEARSED[1] + 1)),),
     "has_hashkv": (_Range((3, 3)),),
+    "hashes_compacted_revision": (_Range((3, 4, 27), (3, 5)), _Range((3, 5, 10))),
     "moves_leader": (_Range((3, 3)),),
     "health_needs_all_members": (_Range((3, 3)),),
     "has_v2": (_Range((2,), (3, 6)),),

@@ -18,8 +18,10 @@ from requorum.changes.backup import saved_hash
 from requorum.changes.sandbox_restore import checksum_query, hash_script, hashkv_query
 from requorum.diagnosis.preflight.capacity import database_bytes
 from requorum.diagnosis.wording import LogAdvice
+from requorum.engine.comparisons.revision_hash import hash_at
 from requorum.engine.survey.surveyor import unexpected_answer
 from requorum.etcd.storage.backend import Db
+from requorum.etcd.versions import capabilities
 from requorum.facts.bump import ForcedCopy
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL, PROBE
@@ -39,6 +41,12 @@ SMALL_BYTES = 2 << 20
 
 class CompactedError(UnexpectedOutputError):
     """Members could not be compared, because a compaction overtook every attempt."""
+
+
+def needs_test_key(version: str, size: int) -> bool:
+    """Return whether a bumped database is compared by hashes only if its first write creates a test key (see `hash_at`)."""
+    etcd = capabilities(version)
+    return size > SMALL_BYTES and etcd.has_hashkv and not etcd.hashes_compacted_revision
 
 
 def page_bounds(remote: Remote, facts: HostFacts) -> list[bytes]:
@@ -150,9 +158,10 @@ def has_hashes_of_copy(remote: Remote, facts: HostFacts, file: DatabaseFile, cop
     if copy.base_hash is None or copy.hash is None:
         return False
     try:
-        # Up to 3.4, etcd hashes a compacted revision only while it is the current one.
-        served = hash_store(remote, facts, copy.bumped)
-        return served.value == copy.hash.value and bool(_is_hash_of(file, copy.base_hash, 0))
+        served = hash_at(remote, copy.bumped, database_bytes(facts))
+        if served is None or served.value != copy.hash.value:
+            return False
+        return bool(_is_hash_of(file, copy.base_hash, 0))
     except (RemoteError, ValueError):
         return False
 
@@ -162,19 +171,16 @@ def _compare_hashkv(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped
     db = file.db
     if not (facts.supports_hash and file.facts.supports_hash):
         return None
-    try:
-        served = hash_store(remote, facts, bumped_to or db.revision, or_current=False)
-    except UnexpectedOutputError:
-        return None
-    return _is_hash_of(file, served, bumped_to)
+    served = hash_at(remote, bumped_to or db.revision, database_bytes(facts))
+    return _is_hash_of(file, served, bumped_to) if served else None
 
 
 def _is_hash_of(file: DatabaseFile, served: Hash, bumped_to: int) -> bool | None:
     db = file.db
     if served.compact_revision < db.compact_revision:
         return None
-    earlier = None if bumped_to else file.saved_hash()
-    if earlier and (earlier.value, earlier.compact_revision) == (served.value, served.compact_revision):
+    earlier = file.saved_hash()
+    if earlier and earlier.value == served.value:  # Both cover the same records, whatever has been compacted.
         return True
     saved = parse_hash(file.ask(hashkv_query(db, db.revision if bumped_to else served.compact_revision)))
     # Only `snapshot restore` adds a record for its bump.

@@ -176,8 +176,8 @@ def denial_in(errors: str) -> str:
 def hash_command(revision: int, *, seconds: int = 60, or_current: bool = True) -> str:
     """Return the command that asks etcd for the hash of its store up to a revision, for `parse_hash`.
 
-    Up to 3.4, etcd refuses to hash at the last compacted revision. If that is the current one, omitting the revision
-    works. `or_current` tries that after any failure.
+    Before 3.4.27 and 3.5.10, etcd refuses to hash at the last compacted revision. If that is the current one, omitting
+    the revision works. `or_current` tries that after any failure.
     """
     current = " || said=$(ctl endpoint hashkv -w json)" if or_current else ""
     return f"""{CTL}PATIENCE={seconds}s

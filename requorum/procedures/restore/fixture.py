@@ -7,16 +7,15 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from requorum import progress
 from requorum.backups.key_store import with_bump_record
 from requorum.backups.snapshot_file import SnapshotError, open_store
 from requorum.engine.comparisons.keys import KeyComparison, SavedKeys
+from requorum.engine.comparisons.revision_hash import hash_at
 from requorum.engine.fixtures.cluster import Cluster, EtcdMember
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import MissingFactError
 from requorum.facts.restore import has_restored_data, started_hosts
 from requorum.facts.shell import CTL
-from requorum.facts.state.api import hash_command, parse_hash
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
 from requorum.remote import Remote, UnexpectedOutputError, harmless
@@ -120,7 +119,8 @@ def compare_members(snapshot: Snapshot, bump: int, remotes: Mapping[str, Remote]
     hashes = {with_bump_record(snapshot.live_hash, revision)} if bump else {snapshot.records_hash, snapshot.live_hash}
 
     def compare(name: str) -> Findings:
-        if name in hashing and _read_hash(remotes[name], revision, snapshot.size) in hashes:
+        served = hash_at(remotes[name], revision, snapshot.size) if name in hashing else None
+        if served and served.value in hashes:
             return [], []
         return _compare_keys(KeyComparison(remotes[name], saved, "snapshot"), snapshot, revision)
 
@@ -132,16 +132,6 @@ def compare_members(snapshot: Snapshot, bump: int, remotes: Mapping[str, Remote]
     if not problems and not notes:
         notes = [f"Every member has the snapshot's {snapshot.key_count} keys, with the same values and revisions."]
     return problems, notes
-
-
-def _read_hash(remote: Remote, revision: int, size: int) -> int | None:
-    seconds = int(progress.seconds_for(size, base=60))
-    with progress.task("Hash the data", remote.name):
-        result = remote.run(harmless(hash_command(revision, seconds=seconds)), seconds=2 * seconds + 30)
-    try:
-        return parse_hash(result.stdout).value if result.exit == 0 else None
-    except ValueError:
-        return None
 
 
 def _compare_keys(comparison: KeyComparison, snapshot: Snapshot, revision: int) -> Findings:
